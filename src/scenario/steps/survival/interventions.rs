@@ -1,8 +1,12 @@
 //! Records how the test run helped a deployment to start.
 //!
 //! The run may restart a workload that started before Redis, or form a Redis Cluster itself. Each
-//! such intervention becomes an assumption, so that no guarantee passes because of work that the
-//! manifests did not do.
+//! such intervention becomes an [`Assumption`]: a recorded difference between the test and
+//! production. So no guarantee passes unnoticed because of work that the manifests did not do.
+//!
+//! A [`Case`] is one scenario on one system, which is a set of manifests. An event is a predefined
+//! disruption, such as a deleted pod. A symptom is a problem that the run observed, and a finding
+//! explains its cause. A stand-in is a program of this machine that runs in place of an image.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind, VerdictEffect},
@@ -23,7 +27,7 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-/// Requests and fields that show how a Cluster was formed.
+/// Redis commands and `INFO` fields that show how a Cluster was formed.
 const LAYOUT_REQUESTS: [&str; 10] = [
     "cluster check",
     "cluster info",
@@ -49,7 +53,8 @@ pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Survival
     assumptions.extend(stand_in_assumptions);
     world.stage.assumed.extend(assumptions);
 
-    // An event reports the errors of the start among its own findings.
+    // The scenario of an event reports the errors of the start among its own findings. A mutant is
+    // a deliberately broken copy of the manifests, so its errors are not those of the system.
     let has_failure = observation.failed_job.is_some() || !observation.early_starts.is_empty();
     if has_failure && case.tagged_event().is_none() && case.mutant.is_none() {
         record_start_errors(world, run, &observation).await;
@@ -66,14 +71,14 @@ async fn record_start_errors(world: &World, run: &SurvivalRun, observation: &Eve
         is_system_wide_error(symptom) || is_failed_setup
     });
 
-    let starts = &world.stage.case.subject.starts;
+    let start_history = &world.stage.case.subject.starts;
     for finding in world.diagnose(&run.plan, observation, &symptoms).await.findings {
         if finding.severity == Severity::Error {
-            starts.record_error(finding, None);
+            start_history.record_error(finding, None);
         } else if rules::is_unformed_cluster(&finding) {
             // The run itself may be why the set-up failed. The assumptions decide the verdicts, and
             // this warning only shows the log.
-            starts.record_error(Finding { severity: Severity::Warning, ..finding }, None);
+            start_history.record_error(Finding { severity: Severity::Warning, ..finding }, None);
         }
     }
 }
@@ -117,14 +122,17 @@ fn start_assumptions(
     observation: &EventObservation,
     has_acted: bool,
 ) -> Vec<Assumption> {
+    // If the scenario tests the very work that the run did, the assumption `Decides`: neither a
+    // pass nor a failure counts. Otherwise it `Helps`: a pass counts, and the report names the
+    // assumption.
     let tests_deploying = case.is_tagged(DEPLOYS);
     let mut assumptions = Vec::new();
 
-    for start in &observation.early_starts {
+    for early_start in &observation.early_starts {
         let text = format!(
             "{} failed at first, and the run started it again after Redis; let its script wait \
              for Redis",
-            start.workload
+            early_start.workload
         );
         let effect = if tests_deploying { VerdictEffect::Decides } else { VerdictEffect::Helps };
         assumptions.push(Assumption::new(
@@ -137,13 +145,14 @@ fn start_assumptions(
 
     if observation.formed_cluster {
         let text = match &observation.failed_job {
-            Some((name, _)) => format!(
+            Some((name, _log)) => format!(
                 "{name} did not form the Cluster, so the run did; its log is in the evidence"
             ),
             None => "the run formed the Cluster, because nothing that ran here does; add a job \
                      that forms it"
                 .to_owned(),
         };
+        // A generic scenario is one that applies to any manifests.
         let tests_forming =
             !case.is_generic() && (has_acted || may_be_about_forming(case, observation));
         let effect = if tests_forming || tests_deploying {

@@ -1,8 +1,13 @@
 //! Turns the observation of a run into the result of a scenario.
 //!
-//! The checker finds the symptoms in the observation, such as lost writes. The rules explain the
-//! symptoms with findings. The worst findings decide whether the step fails, and a scenario that is
-//! tagged with an event also gets a row in the table of events.
+//! [`check`] finds the symptoms in the observation, such as lost writes. The rules, which each know
+//! one cause of failure, explain the symptoms with findings. The worst findings decide whether the
+//! step fails.
+//!
+//! An event is a predefined disruption, such as a deleted pod. A scenario that is tagged with one
+//! also gets a row ([`Survival`]) in the report's table of events, and the row's [`Fate`] says what
+//! became of the writes. The subject is the set of manifests under test, and a remark is a note on
+//! the whole run. A stand-in is a program of this machine that runs in place of an image.
 
 use crate::{
     base::open_files,
@@ -87,7 +92,8 @@ impl World {
             },
         };
 
-        // Without a Redis, the reason says what the manifests hold instead.
+        // If the manifests have no Redis, these fields stay empty. The row's `reason` will then say
+        // what the manifests hold instead.
         if let Ok(redis) = self.stage.redis() {
             if redis.of_compose {
                 row.details.of_compose = true;
@@ -101,7 +107,8 @@ impl World {
     }
 
     /// Returns the Docker Compose commands that have the same effect as the event, if there are
-    /// any. In a set of several servers they name the service, or they would hit all servers.
+    /// any. If the Redis is one of several servers, the commands name its service, because they
+    /// would otherwise hit all servers.
     fn compose_commands(&self, event: Event, redis: &RedisUnderTest) -> Option<String> {
         let commands = match event.traits().compose_without_volume {
             Some(commands) if redis.data_in_container => commands,
@@ -124,14 +131,15 @@ impl World {
         Some(commands.split(", ").map(with_service).collect::<Vec<_>>().join(", "))
     }
 
-    /// Whether this Redis belongs to a set of servers, so that all their pods can be deleted.
+    /// Whether this Redis is one of several servers that belong together. That is the condition
+    /// under which the event that deletes all their pods can happen.
     fn is_in_server_set(&self, redis: &RedisUnderTest) -> bool {
         let Ok(roles) = self.stage.roles() else { return false };
         unmet_need(&roles, &redis.role, Event::AllPodsDeleted).is_none()
     }
 
-    /// Returns the file of this Redis, if its deployment joins several paths and is named after
-    /// another one.
+    /// Returns the file that defines this Redis, if the deployment was joined from several paths
+    /// and is named after a path that does not contain that file.
     fn other_file_of(&self, redis: &RedisUnderTest) -> Option<String> {
         let subject = &self.stage.case.subject;
         let file = &redis.role.server.id.place.file;
@@ -154,8 +162,9 @@ pub(in crate::scenario::steps) async fn explain_crashes(
     for member in run.view().members {
         let pod = run.deployment.pod(&member);
         let server = run.deployment.server(&member)?;
-        let sidecar = member.blocked_sidecar.iter().filter(|name| !server.left_out.contains(name));
-        let mut containers = std::iter::once(&member.container).chain(sidecar);
+        let blocked_sidecar =
+            member.blocked_sidecar.iter().filter(|name| !server.left_out.contains(name));
+        let mut containers = std::iter::once(&member.container).chain(blocked_sidecar);
         let Some(obstacle) = containers.find_map(|name| obstacle(&pod.json, name)) else {
             continue;
         };
@@ -184,8 +193,8 @@ pub(in crate::scenario::steps) async fn explain_crashes(
     Ok(first_failure)
 }
 
-/// Ends the faults that still last, waits for recovery, reads the writes back, and checks the
-/// observation.
+/// Ends the faults that still last, waits for recovery, and reads the writes back. Returns the
+/// complete observation, and the verdict that [`check`] gives it.
 async fn finish(
     world: &mut World,
     run: &SurvivalRun,
@@ -193,12 +202,12 @@ async fn finish(
     if run.has_lasting_fault() {
         world.heal().await?;
     }
-    let compared = Box::pin(run.finish()).await?;
+    let comparison = Box::pin(run.finish()).await?;
     if world.stage.case.tagged_event().is_some() && ended_healthy(run) {
         Box::pin(run.try_connections()).await?;
     }
-    world.stage.evidence().timeline("comparison", serde_json::to_value(&compared)?);
-    world.engine.compared = Some(compared);
+    world.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
+    world.engine.compared = Some(comparison);
 
     if run.observation.borrow().after.is_some() {
         explain_crashes(world, run).await?;
@@ -212,17 +221,19 @@ async fn finish(
     let observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
 
-    let checked = check(&observation);
-    if let Some(reason) = &checked.undecided {
-        return Err(Failure::broken(reason).due_to(checked.stalled.then_some(Circumstance::Stall)));
+    let event_verdict = check(&observation);
+    if let Some(reason) = &event_verdict.undecided {
+        return Err(
+            Failure::broken(reason).due_to(event_verdict.stalled.then_some(Circumstance::Stall))
+        );
     }
-    if checked.recovered == Some(false) || !observation.before.problems.is_empty() {
+    if event_verdict.recovered == Some(false) || !observation.before.problems.is_empty() {
         skip_if_tool_is_missing(&observation, &run.plan)?;
     }
-    if checked.recovered == Some(true) {
+    if event_verdict.recovered == Some(true) {
         world.record_redis_recovery();
     }
-    Ok((observation, checked))
+    Ok((observation, event_verdict))
 }
 
 /// Whether the wait for recovery has ended without problems.
@@ -235,16 +246,17 @@ pub(in crate::scenario::steps) async fn observed_findings(
     world: &mut World,
 ) -> StepResult<Vec<Finding>> {
     let run = world.run().await?;
-    let (observation, checked) = finish(world, &run).await?;
-    Ok(world.diagnose(&run.plan, &observation, &checked.symptoms).await.findings)
+    let (observation, event_verdict) = finish(world, &run).await?;
+    Ok(world.diagnose(&run.plan, &observation, &event_verdict.symptoms).await.findings)
 }
 
 /// Completes the observation and judges it. Fails with the worst findings.
 pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &SurvivalRun) -> StepResult {
-    let (observation, checked) = finish(world, run).await?;
-    let mut diagnosis = world.diagnose(&run.plan, &observation, &checked.symptoms).await;
+    let (observation, event_verdict) = finish(world, run).await?;
+    let mut diagnosis = world.diagnose(&run.plan, &observation, &event_verdict.symptoms).await;
 
-    // The test client can do without a Service, and an application cannot.
+    // Report each Service that the API server refused. The test client can do without a Service,
+    // but an application cannot.
     for refusal in &world.stage.refused {
         diagnosis.findings.extend(rules::refused_service(
             &ObjectIndex::new(&run.plan.set),
@@ -252,25 +264,25 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &SurvivalR
             &refusal.key,
         ));
     }
-    let verdict = verdict_for(&diagnosis.findings, &checked);
+    let step_result = verdict_for(&diagnosis.findings, &event_verdict);
 
     // A scenario in the table of events shows its measurements and findings in its row.
     if let Some(event) = world.stage.case.tagged_event() {
-        let row = measured_row(world, &run.plan, event, &observation, checked, diagnosis);
+        let row = measured_row(world, &run.plan, event, &observation, event_verdict, diagnosis);
         world.engine.result = Some(row);
-        return verdict;
+        return step_result;
     }
 
-    if verdict.is_ok() {
+    if step_result.is_ok() {
         note_warnings(world, &diagnosis.findings, &observation);
     }
-    if let Some(ms) = checked.down_ms {
-        world.stage.note(format!("clients could not write for {ms} ms"));
+    if let Some(down_ms) = event_verdict.down_ms {
+        world.stage.note(format!("clients could not write for {down_ms} ms"));
     }
 
     let mut errors = diagnosis.findings;
     errors.retain(|finding| finding.severity == Severity::Error);
-    verdict.map_err(|failure| failure.with_findings(errors))
+    step_result.map_err(|failure| failure.with_findings(errors))
 }
 
 fn worst_severity(findings: &[Finding]) -> Severity {
@@ -278,20 +290,20 @@ fn worst_severity(findings: &[Finding]) -> Severity {
 }
 
 /// Returns the result of the step: errors fail it, untested findings skip it, and warnings pass.
-fn verdict_for(findings: &[Finding], checked: &EventVerdict) -> StepResult {
+fn verdict_for(findings: &[Finding], event_verdict: &EventVerdict) -> StepResult {
     let worst = worst_severity(findings);
-    let decisive: Vec<&Finding> =
+    let worst_findings: Vec<&Finding> =
         findings.iter().filter(|finding| finding.severity == worst).collect();
 
-    let mut lines: Vec<&str> = decisive.iter().map(|finding| finding.text.as_str()).collect();
-    if let Some(symptom) = checked.symptoms.iter().find(|symptom| symptom.severity == worst) {
+    let mut lines: Vec<&str> = worst_findings.iter().map(|finding| finding.text.as_str()).collect();
+    if let Some(symptom) = event_verdict.symptoms.iter().find(|symptom| symptom.severity == worst) {
         lines.push(&symptom.text);
     }
     let message = lines.join("\n");
 
-    let places = decisive.iter().filter_map(|finding| finding.place.clone());
-    let is_timeout =
-        decisive.iter().copied().all(rules::is_unexplained) && has_only_timeouts(checked);
+    let places = worst_findings.iter().filter_map(|finding| finding.place.clone());
+    let is_timeout = worst_findings.iter().copied().all(rules::is_unexplained)
+        && has_only_timeouts(event_verdict);
     match worst {
         Severity::Error if is_timeout => {
             Err(Failure::violated(message).standing_at(places).due_to(Some(Circumstance::Timeout)))
@@ -302,8 +314,10 @@ fn verdict_for(findings: &[Finding], checked: &EventVerdict) -> StepResult {
     }
 }
 
-fn has_only_timeouts(checked: &EventVerdict) -> bool {
-    let mut errors = checked.symptoms.iter().filter(|symptom| symptom.severity == Severity::Error);
+/// Whether every error among the symptoms depends on time, and none is a loss of writes.
+fn has_only_timeouts(event_verdict: &EventVerdict) -> bool {
+    let mut errors =
+        event_verdict.symptoms.iter().filter(|symptom| symptom.severity == Severity::Error);
     errors.all(|symptom| symptom.kind.depends_on_time() && !symptom.kind.is_loss())
 }
 
@@ -324,32 +338,33 @@ fn measured_row(
     plan: &SurvivalPlan,
     event: Event,
     observation: &EventObservation,
-    checked: EventVerdict,
+    event_verdict: EventVerdict,
     diagnosis: ObservationDiagnosis,
 ) -> Survival {
     let ObservationDiagnosis { findings, causes, race } = diagnosis;
 
     // A stand-in may be why Redis does not start.
     let may_be_due_to_stand_in =
-        checked.fate == Fate::NeverStarts && worst_severity(&findings) == Severity::Untested;
-    let fate = if may_be_due_to_stand_in { Fate::NotTried } else { checked.fate };
+        event_verdict.fate == Fate::NeverStarts && worst_severity(&findings) == Severity::Untested;
+    let fate = if may_be_due_to_stand_in { Fate::NotTried } else { event_verdict.fate };
 
     let mut row = world.empty_event_row(event, fate);
     if fate == Fate::NotTried {
-        let skipped = observation.skipped.clone();
-        row.reason = Some(skipped.unwrap_or_else(|| "no master accepts writes".into()));
+        let skip_reason = observation.skipped.clone();
+        row.reason = Some(skip_reason.unwrap_or_else(|| "no master accepts writes".into()));
     }
-    row.acknowledged = checked.acknowledged;
-    row.lost = checked.lost;
-    row.down_ms = checked.down_ms;
+    row.acknowledged = event_verdict.acknowledged;
+    row.lost = event_verdict.lost;
+    row.down_ms = event_verdict.down_ms;
     row.causes = causes;
-    row.pods = checked.pods;
+    row.pods = event_verdict.pods;
 
+    // Fates are ordered from best to worst, and those up to `Waits` keep all writes.
     let kept_data_despite_race = race.is_some() && fate <= Fate::Waits;
     row.details = Details {
-        in_flight: checked.in_flight,
-        failovers: checked.failovers,
-        recovered: checked.recovered,
+        in_flight: event_verdict.in_flight,
+        failovers: event_verdict.failovers,
+        recovered: event_verdict.recovered,
         clients: Some(observation.route.to_string()).filter(|route| !route.is_empty()),
         doubt: kept_data_despite_race.then_some(Doubt::Race),
         stalled: observation.stall.clone(),
@@ -374,9 +389,9 @@ fn measured_row(
 /// Discards the event's result if the run or a container hit a resource limit of this machine.
 /// Returns the failure that names the limit.
 pub(crate) async fn discard_if_limited(world: &mut World, outcome: &Outcome) -> Option<Failure> {
-    let limit = world.stage.limit_hit().await.or_else(|| open_files_failure(outcome))?;
+    let limit_failure = world.stage.limit_hit().await.or_else(|| open_files_failure(outcome))?;
     discard_event(world);
-    Some(limit)
+    Some(limit_failure)
 }
 
 /// Discards the measurements of the scenario's event.
@@ -384,7 +399,7 @@ pub(crate) fn discard_event(world: &mut World) {
     world.engine.result = None;
 }
 
-/// Returns an inconclusive failure to replace one that the limit of open files may have caused.
+/// Returns an inconclusive failure if the limit on open files may have caused this outcome.
 fn open_files_failure(outcome: &Outcome) -> Option<Failure> {
     let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = outcome else {
         return None;
@@ -409,8 +424,8 @@ fn add_findings_of_tags(world: &World, findings: &mut Vec<Finding>) {
 fn take_or_build_row(world: &mut World, result: &ScenarioResult) -> Option<Survival> {
     let event = world.stage.case.tagged_event()?;
     let mut row = world.empty_event_row(event, Fate::NotTried);
-    if let Some(judged) = world.engine.result.take() {
-        return Some(judged);
+    if let Some(judged_row) = world.engine.result.take() {
+        return Some(judged_row);
     }
 
     match &result.outcome {
@@ -428,15 +443,15 @@ fn take_or_build_row(world: &mut World, result: &ScenarioResult) -> Option<Survi
             row.reason = Some(reason.clone());
         }
         Outcome::Passed => {
-            let impossible = world.engine.impossible.take();
-            row.reason = Some(impossible.unwrap_or_else(|| "nothing happened".into()));
+            let impossible_reason = world.engine.impossible.take();
+            row.reason = Some(impossible_reason.unwrap_or_else(|| "nothing happened".into()));
         }
     }
     Some(row)
 }
 
-/// Moves an error to an object that the API server refused, if the error names that object or has
-/// no known cause. The old text becomes evidence.
+/// Makes an error point at an object that the API server refused, if the error names that object or
+/// has no known cause. The old text of the error becomes evidence.
 fn blame_refused_object(error: &mut Finding, refused: &[RefusedObject], is_unexplained: bool) {
     let culprit = refused.iter().find(|refusal| is_unexplained || misses_object(error, refusal));
     let Some(RefusedObject { key, place, reason }) = culprit else { return };
@@ -488,11 +503,10 @@ pub(super) fn skip_if_tool_is_missing(
                 log.container == container.name() && log.pod.starts_with(&server.id.workload.name)
             });
             let lines = logs.flat_map(|log| &log.lines).map(String::as_str);
-            if let Some(lack) = stand_in.lacks_program(lines) {
+            if let Some(missing_tool) = stand_in.lacks_program(lines) {
                 let place = container.workload.object.place_of(&container.pointer);
-                return Err(
-                    Failure::skipped(lack.message_at(&place)).held_against(Some(lack.record))
-                );
+                return Err(Failure::skipped(missing_tool.message_at(&place))
+                    .held_against(Some(missing_tool.record)));
             }
         }
     }

@@ -1,4 +1,9 @@
 //! Steps that drive the survival engine: deploy, write, inject an event, and judge.
+//!
+//! The engine (`crate::survival`) tests whether Redis and its data survive faults, and a
+//! [`SurvivalRun`] is its work on one Redis. An [`Event`] is a predefined disruption of one or more
+//! faults, such as `pod-deleted`. `verify PATH` runs scenarios that are tagged with an event, and
+//! reports them in its table of events.
 
 mod applications;
 pub(super) mod deploy;
@@ -45,6 +50,7 @@ pub(super) struct SurvivalState {
     pub(super) ledger: Ledger,
     /// The roles of the servers over time. Filled in when the scenario ends.
     pub(super) observed: Option<Observation>,
+    /// The periods in which clients could not write. Filled in when the scenario ends.
     pub(super) outages: Vec<Outage>,
     /// The objects that were applied last.
     objects: Vec<Object>,
@@ -71,7 +77,8 @@ impl SurvivalState {
             }
         }
 
-        self.ledger = run.ledger(true);
+        let with_background_writes = true;
+        self.ledger = run.ledger(with_background_writes);
         if !self.ledger.writes.is_empty() {
             evidence.file("ledger.jsonl", self.ledger.to_json_lines());
         }
@@ -100,18 +107,21 @@ pub(super) async fn inject_event(world: &mut World, event: Event) -> StepResult 
     let is_in_event_table = world.stage.case.tagged_event().is_some();
     let faults = match injectors::split_faults(event) {
         // The table of events has another scenario for the last fault.
-        Some([first_faults, _]) if is_in_event_table => first_faults,
+        Some([first_faults, _last_fault]) if is_in_event_table => first_faults,
         _ => injectors::all_faults(event),
     };
     inject_faults(world, event, faults).await
 }
 
+/// Injects these faults of an event, and records them. Before that, it fails unless Redis has
+/// recovered from any earlier event.
 async fn inject_faults(world: &mut World, event: Event, faults: FaultInjector) -> StepResult {
     Box::pin(workers::watch_listeners(world)).await?;
     let run = recovered_run(world).await?;
     if event.changes_manifests() {
         upgrade::prepare_upgrade(world, &run).await?;
     }
+    // Let the writes get older than the loss that the scenario allows.
     world.age_writes(&run).await?;
 
     let is_in_event_table = world.stage.case.tagged_event().is_some();
@@ -171,7 +181,7 @@ async fn its_last_fault_happens(world: &mut World, event: String) -> StepResult 
     }
 
     let last_fault = match injectors::split_faults(event) {
-        Some([_, last_fault]) => last_fault,
+        Some([_first_faults, last_fault]) => last_fault,
         None => injectors::all_faults(event),
     };
     inject_faults(world, event, last_fault).await
@@ -212,16 +222,17 @@ async fn no_write_is_lost(world: &mut World) -> StepResult {
         judge::judge(world, &run).await?;
     }
 
-    let checked = survival::check::check(&run.observation.borrow());
-    match describe_loss(&checked) {
+    let event_verdict = survival::check::check(&run.observation.borrow());
+    match describe_loss(&event_verdict) {
         Some(loss) => Err(diagnose::lost_writes_failure(world, &run, loss).await),
         None => Box::pin(later_loss::qualify_deletions(world)).await,
     }
 }
 
 /// Says how many acknowledged writes are lost; `None` if all are kept.
-fn describe_loss(checked: &EventVerdict) -> Option<String> {
-    if let Some(in_flight) = &checked.in_flight
+fn describe_loss(event_verdict: &EventVerdict) -> Option<String> {
+    // `in_flight` covers the writes that clients made during the event.
+    if let Some(in_flight) = &event_verdict.in_flight
         && in_flight.lost > 0
     {
         let allowed = match &in_flight.allowed_by {
@@ -234,8 +245,11 @@ fn describe_loss(checked: &EventVerdict) -> Option<String> {
         ));
     }
 
-    if checked.lost == 0 {
+    if event_verdict.lost == 0 {
         return None;
     }
-    Some(format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged))
+    Some(format!(
+        "{} of {} acknowledged writes are lost",
+        event_verdict.lost, event_verdict.acknowledged
+    ))
 }

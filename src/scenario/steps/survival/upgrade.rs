@@ -1,7 +1,10 @@
-//! Deploys the old manifests for the event `upgrade`, and hands the new ones to the engine.
+//! Deploys the old manifests for the event `upgrade`, and hands the new ones to the survival
+//! engine, which applies them while clients write.
 //!
-//! The old manifests are those of `--from`. Without that option, a generic scenario upgrades the
-//! manifests under test to themselves.
+//! The old manifests are those of `--from`. Without that option, a generic scenario (one that
+//! applies to any manifests) upgrades the manifests under test to themselves. The subject is the
+//! set of manifests under test, and the stage holds the manifests that the scenario currently works
+//! with. An [`Assumption`] is a recorded difference between the test and production.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind},
@@ -24,6 +27,7 @@ use std::{rc::Rc, sync::Arc};
 impl World {
     /// Deploys the old manifests. The stage holds the new manifests before and after this call.
     pub(super) async fn deploy_old(&mut self) -> StepResult {
+        // The index of the Redis under test, if the manifests have several.
         let selected_redis = self.stage.case.redis;
         let new_index = selected_redis.unwrap_or(0);
 
@@ -36,6 +40,7 @@ impl World {
         };
 
         // Make the old version fit the new one, so that the test itself adds no difference.
+        // `completed` adds placeholders for what the manifests need but do not define.
         let old = self.stage.with_image_volumes(old).await?;
         let old = with_matching_volumes(&old, old_index, &new, new_index);
         let mut old = self.stage.completed(&old).await?.set;
@@ -46,7 +51,7 @@ impl World {
         self.stage.replace_set(Arc::new(old));
         self.stage.case.redis = Some(old_index);
         self.engine.upgraded = self.stage.roles()?.redis.get(old_index).cloned();
-        let deployed = match deploy::objects_to_apply(self).await {
+        let deploy_result = match deploy::objects_to_apply(self).await {
             Ok(objects) => deploy::deploy(self, objects.unwrap_or_default()).await,
             Err(failure) => Err(failure),
         };
@@ -57,7 +62,7 @@ impl World {
         self.stage.case.redis = selected_redis;
         self.engine.result = None;
 
-        deployed.map_err(skip_if_violation)
+        deploy_result.map_err(skip_if_violation)
     }
 }
 
@@ -67,8 +72,9 @@ async fn load_old_manifests(world: &World) -> StepResult<Arc<ManifestSet>> {
 
     let rendered = match case.subject.old_manifests().await {
         Some(rendered) => rendered,
-        // A mutant is a change of the subject's own manifests.
-        None if case.is_generic() => case.subject.needed().await.map(|(set, _)| set),
+        // Start from the subject's own manifests. If the scenario runs on a mutant, which is a
+        // deliberately broken copy of them, the upgrade then introduces that mistake.
+        None if case.is_generic() => case.subject.needed().await.map(|(set, _note)| set),
         None => {
             return Err(Failure::unsupported(
                 Capability::Field("upgrade".into()),
@@ -92,10 +98,11 @@ async fn load_new_manifests(
         return Ok((world.stage.set()?, world.stage.applications()?));
     }
 
-    let installed = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+    let first_installation =
+        subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
     let old_as_written = subject.all_old_manifests().await.transpose();
     let old_as_written = old_as_written.map_err(|error| Failure::from(error.as_ref()))?;
-    let old = old_as_written.as_ref().unwrap_or(&installed);
+    let old = old_as_written.as_ref().unwrap_or(&first_installation);
     old.teach_secrets(world.stage.evidence().redactor());
 
     let upgraded = subject
@@ -106,12 +113,12 @@ async fn load_new_manifests(
         // An upgrade applies the same manifests as a first installation.
         return Ok((
             world.stage.set()?,
-            Arc::new(ApplicationAnalysis::for_upgrade(old, &installed)),
+            Arc::new(ApplicationAnalysis::for_upgrade(old, &first_installation)),
         ));
     };
 
-    let relevant = new.relevant(&Roles::of(&new)).set;
-    let needed = world.stage.completed(&relevant).await?.set;
+    let redis_objects = new.relevant(&Roles::of(&new)).set;
+    let needed = world.stage.completed(&redis_objects).await?.set;
     needed.teach_secrets(world.stage.evidence().redactor());
     Ok((Arc::new(needed), Arc::new(ApplicationAnalysis::for_upgrade(old, &new))))
 }
@@ -136,8 +143,8 @@ fn with_matching_volumes(
     with_claim_names_of(new, old)
 }
 
-/// Replaces the values that were invented for one version with those that the other version has,
-/// and records that as an assumption.
+/// Replaces the placeholder values that the run invented for one version with the real values of
+/// the other version, and records that as an assumption.
 fn share_known_values(world: &mut World, old: &mut ManifestSet, new: &mut ManifestSet) {
     let changed_in_new = take_known_values(new, old);
     let changed_in_old = take_known_values(old, new);
@@ -193,6 +200,7 @@ pub(super) async fn prepare_upgrade(world: &mut World, run: &SurvivalRun) -> Ste
     apply_accepted(target.as_ref(), policies_and_namespaces).await?;
     admit_clients(target.as_ref(), &run.plan.redis.server.id.workload.namespace).await?;
 
+    // The event `upgrade` applies this plan.
     run.next.replace(Some(deploy::plan(world)?));
     Ok(())
 }

@@ -2,6 +2,9 @@
 //!
 //! A finding first points at a line of a template, which the user of a chart does not edit. This
 //! module adds advice on the chart's values, and moves the finding to the value behind that line.
+//!
+//! A symptom is a problem that a run observed, such as lost writes. The rules explain symptoms with
+//! findings, each of which has a location ([`Place`]) in the manifests.
 
 use crate::{
     manifest::{ObjectIndex, Place, Releases, Roles, with_field_addresses},
@@ -11,8 +14,10 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-/// Diagnoses the symptoms again on a copy of the manifests in which each location is the address of
-/// a field instead of a line. The rules are pure, so they produce the same findings.
+/// Diagnoses the symptoms again, to learn which field of which object each finding is about.
+///
+/// It uses a copy of the manifests in which each location is the address of a field instead of a
+/// line in a file. The rules are pure, so they produce the same findings.
 pub(super) fn diagnose_by_address(
     plan: &SurvivalPlan,
     observation: &EventObservation,
@@ -21,9 +26,9 @@ pub(super) fn diagnose_by_address(
     let set = with_field_addresses(&plan.set);
     let roles = Roles::of(&set);
 
-    let tested = &plan.redis.server.id;
+    let tested_id = &plan.redis.server.id;
     let redis = roles.redis.iter().find(|redis| {
-        redis.server.id.workload == tested.workload && redis.server.id.name == tested.name
+        redis.server.id.workload == tested_id.workload && redis.server.id.name == tested_id.name
     });
     let Some(redis) = redis else { return ObservationDiagnosis::default() };
 
@@ -44,8 +49,8 @@ pub(super) async fn point_at_values(
     let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
 
     for finding in &mut diagnosis.findings {
-        let advised = rules::advise_values(&facts, releases, finding, &plan.redactor).await;
-        let place = advised.or_else(|| source_value(finding, by_address, releases, plan));
+        let advised_place = rules::advise_values(&facts, releases, finding, &plan.redactor).await;
+        let place = advised_place.or_else(|| source_value(finding, by_address, releases, plan));
         let Some(place) = place else { continue };
 
         for cause in &mut diagnosis.causes {
@@ -68,6 +73,6 @@ fn source_value(
         .findings
         .iter()
         .find(|other| other.id == finding.id && other.subject == finding.subject)?;
-    let (object, written) = plan.set.object_and_line_at(same_finding.place.as_ref()?)?;
-    releases.values_for(object)?.source_of(&written)
+    let (object, line_text) = plan.set.object_and_line_at(same_finding.place.as_ref()?)?;
+    releases.values_for(object)?.source_of(&line_text)
 }

@@ -1,7 +1,11 @@
-//! Judges a scenario's whole observation, beyond the checks that its steps make.
+//! Judges everything that was observed during a scenario, beyond the checks that its steps make.
 //!
 //! [`warnings_of_run`] applies the checks and rules of `verify PATH` and returns warnings.
 //! [`check_writes`] decides whether a scenario that ended early has lost writes.
+//!
+//! A symptom is a problem in the observation, such as lost writes, and a finding explains its
+//! cause. An event is a predefined disruption, such as a deleted pod. A [`Property`] says what a
+//! Gherkin step does. A bound is the time span of writes that may be lost.
 
 use crate::{
     base::assumption::Assumption,
@@ -24,7 +28,7 @@ use cucumber::gherkin;
 use std::{sync::Arc, time::Duration};
 
 /// Completes the observation, and returns the findings that it proves or cannot refute. They are
-/// all warnings, because no step has failed by them.
+/// all warnings, because none of them has made a step fail.
 pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding>> {
     // A scenario that is tagged with an event makes this judgement in its last step.
     let is_judged = world.stage.case.tagged_event().is_some();
@@ -34,7 +38,8 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding
 
     let run = world.run().await?;
     let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
-    Box::pin(run.conclude(!allows_loss)).await?;
+    let reads_writes_back = !allows_loss;
+    Box::pin(run.conclude(reads_writes_back)).await?;
     judge::explain_crashes(world, &run).await?;
     let mut observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
@@ -48,6 +53,8 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding
     let rules::ObservationDiagnosis { mut findings, race, .. } =
         world.diagnose(&plan, &observation, &symptoms).await;
 
+    // `race` is the id of a finding about a race that can lose writes. The run has seen only one of
+    // its outcomes, so the other is recorded as not checked.
     let has_writes_to_keep = !allows_loss && observation.shards.iter().any(has_writes);
     let race = if has_writes_to_keep { race } else { None };
     if let Some(id) = race {
@@ -60,10 +67,10 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding
         is_proven(finding, observation.stall.is_some()) || race == Some(finding.id.as_str())
     });
 
-    // A variant overrides settings on purpose.
-    let written = world.stage.written()?.hashes();
+    // A variant is a changed copy of the manifests, which overrides settings on purpose.
+    let scenario_hashes = world.stage.written()?.hashes();
     let original = world.stage.case.subject.manifests().await;
-    let is_variant = original.is_ok_and(|original| original.hashes() != written);
+    let is_variant = original.is_ok_and(|original| original.hashes() != scenario_hashes);
     if is_variant {
         findings.retain(|finding| !rules::is_override(finding));
     }
@@ -83,11 +90,12 @@ fn plan_with_usage(world: &World, run: &SurvivalRun) -> StepResult<SurvivalPlan>
 
     let stated_use =
         world.stage.stated_use.or_else(|| config.stated_use(&redis.server.id.workload));
-    let usage = applications.usage(redis, stated_use, !config.all_findings);
+    let hides_findings = !config.all_findings;
+    let usage = applications.usage(redis, stated_use, hides_findings);
     Ok(SurvivalPlan { usage: Arc::new(usage), ..run.plan.clone() })
 }
 
-/// The fate of the writes of a scenario that ended early.
+/// The outcome for the writes of a scenario that ended early.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum WritesOutcome {
     Kept,
@@ -129,30 +137,34 @@ pub(crate) async fn check_writes(
 
     // An event reads its writes back itself, and a second reading would replace a loss that is
     // already known.
-    let so_far = judge_writes(run.observation.borrow().clone(), &remaining);
-    if is_event
-        || matches!(so_far, WritesOutcome::Lost(_) | WritesOutcome::Unknown(Doubt::UnjudgedLoss))
-    {
-        return so_far;
+    let outcome_so_far = judge_writes(run.observation.borrow().clone(), &remaining);
+    let has_known_loss = matches!(
+        outcome_so_far,
+        WritesOutcome::Lost(_) | WritesOutcome::Unknown(Doubt::UnjudgedLoss)
+    );
+    if is_event || has_known_loss {
+        return outcome_so_far;
     }
 
-    let read_back = Box::pin(run.conclude(true)).await;
-    let writes = judge_writes(run.observation.borrow().clone(), &remaining);
-    if writes == WritesOutcome::Kept
+    let reads_writes_back = true;
+    let read_back = Box::pin(run.conclude(reads_writes_back)).await;
+    let outcome = judge_writes(run.observation.borrow().clone(), &remaining);
+    if outcome == WritesOutcome::Kept
         && let Err(error) = read_back
     {
         tracing::debug!(%error, "the writes cannot be read back");
         return WritesOutcome::Unknown(Doubt::UnreadAttempt);
     }
-    writes
+    outcome
 }
 
-/// The demands on lost writes of the checks that did not run.
+/// The checks of a scenario that did not run because it ended early, and the loss of writes that
+/// they would have tolerated.
 #[derive(Default)]
 struct RemainingChecks {
     /// The strictest bound on the time span of lost writes; `None` if no check sets one.
     bound: Option<Duration>,
-    /// One of the checks is not known to ignore a loss.
+    /// One of the checks sets no bound, but might still fail on a loss.
     has_unknown: bool,
     /// A step that ran has caused or allowed a loss, which looks the same as a later loss.
     follows_allowed_loss: bool,
@@ -161,16 +173,17 @@ struct RemainingChecks {
 }
 
 impl RemainingChecks {
-    /// Collects the checks from the step at index `first_left` on, except recommendations.
-    fn from_steps(steps: &[gherkin::Step], first_left: usize) -> Self {
+    /// Collects the checks from the step at index `first_remaining` on. Steps that are only
+    /// recommended are left out.
+    fn from_steps(steps: &[gherkin::Step], first_remaining: usize) -> Self {
         let mut remaining = Self {
-            follows_own_writes: steps.iter().take(first_left).any(may_write_own_data),
+            follows_own_writes: steps.iter().take(first_remaining).any(may_write_own_data),
             ..Self::default()
         };
-        let required =
+        let required_steps =
             steps.iter().take_while(|step| !Property::BeginsRecommendations.applies_to(step));
-        let checks = required
-            .skip(first_left)
+        let checks = required_steps
+            .skip(first_remaining)
             .filter(|step| step.ty == gherkin::StepType::Then || !has_step_function(step));
 
         let mut expects_total_loss = false;
@@ -235,8 +248,11 @@ fn loss_beyond(observation: &EventObservation, bound: Duration) -> Option<String
     }
 }
 
+/// Judges the writes that the observation has recorded, by the Redis settings and by the checks
+/// that did not run.
 fn judge_writes(mut observation: EventObservation, remaining: &RemainingChecks) -> WritesOutcome {
-    let loss_against_settings = find_symptoms(&mut observation, false)
+    let allows_loss = false;
+    let loss_against_settings = find_symptoms(&mut observation, allows_loss)
         .into_iter()
         .find(|symptom| symptom.kind.is_loss() && symptom.severity == Severity::Error)
         .map(|symptom| symptom.text);
@@ -266,16 +282,18 @@ fn has_writes(shard: &ShardRecord) -> bool {
     shard.acknowledged > 0 || !shard.writes.is_empty()
 }
 
-/// Returns the symptoms of the observation. If a scenario without an event has lost writes that a
-/// forced deletion must keep, the observation gets that event.
+/// Returns the symptoms of the observation.
+///
+/// A scenario without an event is also checked as if its pod had been force-deleted, unless it
+/// allows a loss. If that shows lost writes, `observation.event` stays set to that event.
 fn find_symptoms(observation: &mut EventObservation, allows_loss: bool) -> Vec<Symptom> {
     let mut symptoms = check(observation).symptoms;
     if observation.event.is_some() || allows_loss {
         return symptoms;
     }
 
-    // A procedure is not an event. It may end Redis without a grace period, so it must keep the
-    // writes that a forced deletion keeps.
+    // A runbook procedure is not an event. It may end Redis without a grace period, so it must keep
+    // the writes that a forced deletion keeps.
     observation.event = Some(Event::PodForceDeleted);
     let mut losses = check(observation).symptoms;
     losses.retain(|symptom| {

@@ -1,7 +1,12 @@
 //! Steps that start the applications of a Redis, and check that they listen again after a fault.
 //!
 //! A worker listens if it waits in a blocking command such as `BLPOP`, or is subscribed to a
-//! channel. One that does not reconnect after a fault keeps running, but gets no more jobs.
+//! channel. One that does not reconnect after a fault keeps running, but gets no more jobs. A
+//! listener is the record of one such workload that the run watches.
+//!
+//! An event is a predefined disruption, such as a lost node, and its scenario has a row in the
+//! report's table of events. A remark is a note on the whole run. An [`Assumption`] is a recorded
+//! difference between the test and production.
 
 use super::unless_stalled;
 use crate::{
@@ -40,6 +45,8 @@ async fn start_applications(
     let all_workers = world.stage.case.subject.workers().await;
     let set = world.stage.set()?;
     let workers: Vec<_> = all_workers.using_redis(&run.plan.redis.server.id.workload).collect();
+    // `forbidden` lists the workloads that a worker needs, but that the user has not allowed to
+    // start.
     for key in workers.iter().flat_map(|worker| &worker.forbidden) {
         world.stage.case.subject.remark(format!(
             "{key} was not started, because pods reach the network here: add it to \
@@ -51,9 +58,12 @@ async fn start_applications(
         world.engine.objects.iter().map(Object::key).collect();
     apply_supporting_objects(world, &set, &already_applied).await?;
 
-    let needed: BTreeSet<&ObjectKey> = workers.iter().flat_map(|worker| &worker.needs).collect();
+    let needed_workloads: BTreeSet<&ObjectKey> =
+        workers.iter().flat_map(|worker| &worker.needs).collect();
     let mut listeners = Vec::new();
-    for workload in set.workloads().filter(|workload| needed.contains(&workload.object.key())) {
+    for workload in
+        set.workloads().filter(|workload| needed_workloads.contains(&workload.object.key()))
+    {
         let key = workload.object.key();
         let refusal = if already_applied.contains(&key) {
             None
@@ -143,8 +153,9 @@ fn clamp_replicas(world: &mut World, object: &mut Object) {
 
 /// Returns the workload that a step names.
 fn listener_named(world: &World, name: &str) -> StepResult<ObjectKey> {
-    // Users know the names in their manifests. A built-in guarantee runs on any manifests, and
-    // means the workload that runs its example server.
+    // In the user's features, the name is that of a workload in the manifests. A built-in guarantee
+    // runs on any manifests, so there it is the name of an example program of this crate (a
+    // fixture), and means the workload that runs that program.
     if world.stage.case.is_built_in() {
         let example =
             world.stage.applied()?.fixtures.iter().find(|fixture| fixture.program == name);
@@ -154,7 +165,7 @@ fn listener_named(world: &World, name: &str) -> StepResult<ObjectKey> {
     }
 
     let set = world.stage.set()?;
-    let (workload, _) = names::workload(set.as_ref(), name)?;
+    let (workload, _container) = names::workload(set.as_ref(), name)?;
     Ok(workload.object.key())
 }
 
@@ -195,12 +206,12 @@ async fn watch_listeners_again(
         ));
     }
 
-    let settling = if run.has_lasting_fault() {
+    let settled_state = if run.has_lasting_fault() {
         run.await_masters(None).await?
     } else {
         run.await_goal(WaitGoal::Recovered, None).await?
     };
-    if let Some(problem) = settling.problems.first() {
+    if let Some(problem) = settled_state.problems.first() {
         return Err(Failure::skipped(format!("Redis does not recover: {}", problem.text)));
     }
 
@@ -238,27 +249,29 @@ fn judge_listeners(world: &mut World, run: &SurvivalRun, only: Option<&ObjectKey
         if let Some(event) = event {
             finding.events.push(event);
         } else if finding.severity == Severity::Warning {
-            // A guarantee forbids even a behaviour that the manifests may allow.
+            // Without an event, the scenario states a guarantee of its own. That forbids even a
+            // behaviour that the manifests may allow.
             finding.severity = Severity::Error;
         }
     }
-    let verdict = verdict_for(&findings).map_err(|failure| unless_stalled(run, failure));
+    let step_result = verdict_for(&findings).map_err(|failure| unless_stalled(run, failure));
 
     let Some(event) = event else {
         for result in &results {
             world.stage.note(format!("{} {}", result.workload, result.listens));
         }
-        return verdict.map_err(|failure| failure.with_findings(findings));
+        return step_result.map_err(|failure| failure.with_findings(findings));
     };
 
     let mut row = world.empty_event_row(event, Fate::NotTried);
     row.details.workers = results;
     row.details.findings = findings;
     world.engine.result = Some(row);
-    verdict
+    step_result
 }
 
-/// Returns the result of one workload. The fault is named by the scenario's name up to its dash.
+/// Returns the result of one workload. The name of the fault is the part of the scenario's name
+/// before ` — `.
 fn worker_result(world: &World, workload: String, listens: ListeningResult) -> WorkerResult {
     let fault = world.stage.case.scenario.name.split(" — ").next().unwrap_or_default().to_owned();
     WorkerResult { workload, fault, listens }
@@ -314,7 +327,8 @@ async fn its_applications_run(world: &mut World) -> StepResult {
         )));
     }
 
-    // A worker on the node that is lost would be replaced, and have no connection to lose.
+    // Keep the workers off the node that will be lost. A worker there would be replaced, and the
+    // new pod would have no connection to lose.
     let loses_node = world.stage.case.injected_events().any(|event| event == Event::NodeLost);
     let lost_node =
         if loses_node { run.victims().first().map(|victim| victim.node.clone()) } else { None };
@@ -323,6 +337,7 @@ async fn its_applications_run(world: &mut World) -> StepResult {
         fault::cordon_node(run.target(), node).await?;
     }
 
+    // For an event on a single Redis, a container may count as ready as soon as its probes pass.
     let skips_probes = !run.plan.config.real_time
         && world.stage.case.tagged_event().is_some()
         && run.view().members.len() == 1;
@@ -339,6 +354,7 @@ async fn its_applications_run(world: &mut World) -> StepResult {
 
     let is_testable =
         run.observation.borrow().listening.as_ref().is_some_and(has_testable_listener);
+    // If no worker can be tested, judge them at once, which reports the reasons.
     if is_testable { Ok(()) } else { judge_listeners(world, &run, None) }
 }
 
@@ -391,28 +407,28 @@ fn find_listener<'l>(
     listening?.workloads.iter().find(|listener| listener.key() == *key)
 }
 
-/// Adds a caveat if the workload waits for jobs only in databases for which no other application is
-/// configured.
+/// Adds a caveat, a note beside the pass, if the workload waits for jobs only in databases for
+/// which no other application is configured.
 fn qualify_lone_database(world: &mut World, run: &SurvivalRun, key: &ObjectKey) -> StepResult {
     let observation = run.observation.borrow();
     let Some(listener) = find_listener(observation.listening.as_ref(), key) else { return Ok(()) };
 
-    let subject = world.stage.set()?.get(key).map(Object::subject).unwrap_or_default();
+    let worker = world.stage.set()?.get(key).map(Object::subject).unwrap_or_default();
     let mut other_databases: BTreeSet<u64> = BTreeSet::new();
     for connection in &run.plan.usage.connections {
-        let has_other_client = connection.clients.iter().any(|client| *client != subject);
-        if has_other_client && let Some(dial) = &connection.dial {
-            other_databases.insert(dial.database.into());
+        let has_other_client = connection.clients.iter().any(|client| *client != worker);
+        if has_other_client && let Some(settings) = &connection.dial {
+            other_databases.insert(settings.database.into());
         }
     }
 
     if let Some(database) = listener.databases.first()
-        && let Some(other) = other_databases.first()
+        && let Some(other_database) = other_databases.first()
         && listener.databases.is_disjoint(&other_databases)
     {
         let reason = format!(
-            "{subject} waits for jobs in database {database}, and the other applications are \
-             configured for {other}"
+            "{worker} waits for jobs in database {database}, and the other applications are \
+             configured for {other_database}"
         );
         caveat::add(world, format!("alone in database {database}"), reason);
     }

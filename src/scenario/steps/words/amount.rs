@@ -1,4 +1,8 @@
-//! Numbers with units, so that `8gb` equals `8589934592` and `2 minutes` equals a `TTL` of 120.
+//! Compares numbers with units, so that `8gb` equals `8589934592` and `2 minutes` equals a `TTL` of
+//! 120.
+//!
+//! A Gherkin step states an [`ExpectedValue`]. The actual value is a text from a reply, a setting
+//! or a manifest, and often has no suffix. Its [`ImplicitUnit`] then says what it counts.
 
 use super::grammar::unquoted;
 use std::{cmp::Ordering, fmt, str::FromStr};
@@ -17,7 +21,8 @@ pub(in crate::scenario::steps) enum SuffixConvention {
 pub(in crate::scenario::steps) enum ImplicitUnit {
     /// Seconds if it is compared with a time, and bytes if it is compared with a size.
     Unknown,
-    /// Like `Unknown`, but the name suggests a time, so `5m` means five minutes.
+    /// Like `Unknown`, but the name of the setting or field suggests a time, so `5m` means five
+    /// minutes.
     UnknownTime,
     /// Neither a time nor a size: a count, a ratio or a date.
     Plain,
@@ -38,8 +43,8 @@ enum ParsedAmount {
 }
 
 impl ParsedAmount {
-    /// Parses a number with an optional suffix. With `is_time`, `5m` means five minutes.
-    fn parse(text: &str, units: SuffixConvention, is_time: bool) -> Option<Self> {
+    /// Parses a number with an optional suffix. If `is_time` is set, `5m` means five minutes.
+    fn parse(text: &str, convention: SuffixConvention, is_time: bool) -> Option<Self> {
         let (number, suffix) = split_suffix(text)?;
         if let Some(seconds) = seconds(text) {
             return Some(Self::Time(seconds));
@@ -51,14 +56,14 @@ impl ParsedAmount {
             return Some(Self::Time(number * 60.0));
         }
 
-        let Some(size) = parse_size(text, units) else {
+        let Some(size) = parse_size(text, convention) else {
             // It may be a time in several parts, such as `1m30s`.
             let time = crate::base::time::duration(text).ok()?;
             return Some(Self::Time(time.as_secs_f64()));
         };
 
         // Outside Compose, `10k` may count anything.
-        let is_compose_size = units == SuffixConvention::Compose && !suffix.is_empty();
+        let is_compose_size = convention == SuffixConvention::Compose && !suffix.is_empty();
         let counts_bytes = suffix.contains(['b', 'B', 'i']) || is_compose_size;
         Some(if counts_bytes { Self::Size(size) } else { Self::Plain(size) })
     }
@@ -108,17 +113,17 @@ pub(super) fn seconds(text: &str) -> Option<f64> {
 }
 
 /// Parses a plain number or a size, and multiplies it by the factor of its suffix.
-fn parse_size(text: &str, units: SuffixConvention) -> Option<f64> {
+fn parse_size(text: &str, convention: SuffixConvention) -> Option<f64> {
     let (number, suffix) = split_suffix(text)?;
-    let lower = suffix.to_lowercase();
-    if ["", "b", "byte", "bytes", "%", "percent"].contains(&lower.as_str()) {
+    let lower_suffix = suffix.to_lowercase();
+    if ["", "b", "byte", "bytes", "%", "percent"].contains(&lower_suffix.as_str()) {
         return Some(number);
     }
-    if suffix == "m" && units == SuffixConvention::Kubernetes {
+    if suffix == "m" && convention == SuffixConvention::Kubernetes {
         return Some(number / 1000.0);
     }
 
-    let (prefix, rest) = lower.split_at_checked(1)?;
+    let (prefix, rest) = lower_suffix.split_at_checked(1)?;
     let power = match prefix {
         "k" => 1,
         "m" => 2,
@@ -127,7 +132,7 @@ fn parse_size(text: &str, units: SuffixConvention) -> Option<f64> {
         _ => return None,
     };
     match rest {
-        "" if units != SuffixConvention::Compose => Some(number * 1000_f64.powi(power)),
+        "" if convention != SuffixConvention::Compose => Some(number * 1000_f64.powi(power)),
         "" | "b" | "i" | "ib" => Some(number * 1024_f64.powi(power)),
         _ => None,
     }
@@ -141,13 +146,14 @@ fn format_whole(number: f64) -> Option<String> {
 }
 
 /// Formats a size with the largest suffix that leaves a whole number.
-fn format_size(bytes: f64, units: SuffixConvention) -> Option<String> {
-    let suffixes = if units == SuffixConvention::Kubernetes {
+fn format_size(bytes: f64, convention: SuffixConvention) -> Option<String> {
+    let suffixes = if convention == SuffixConvention::Kubernetes {
         ["Gi", "Mi", "Ki", ""]
     } else {
         ["gb", "mb", "kb", ""]
     };
 
+    // Each suffix stands for a power of 1024.
     for (power, suffix) in [3, 2, 1, 0].into_iter().zip(suffixes) {
         let number = bytes / 1024_f64.powi(power);
         if number.fract() == 0.0 {
@@ -221,8 +227,8 @@ impl ExpectedValue {
         }
 
         // `500m` to `2` descends for Redis, but is a valid range of cores for Kubernetes.
-        let descends = |units| {
-            high.compare(&low.text, ImplicitUnit::Size(1.0), units) == Ok(Ordering::Greater)
+        let descends = |convention| {
+            high.compare(&low.text, ImplicitUnit::Size(1.0), convention) == Ok(Ordering::Greater)
         };
         if descends(SuffixConvention::Redis) && descends(SuffixConvention::Kubernetes) {
             return Err(format!("{low} is above {high}; write the lower end first"));
@@ -248,17 +254,17 @@ impl ExpectedValue {
     pub(in crate::scenario::steps) fn format_for_unit(
         &self,
         unit: ImplicitUnit,
-        units: SuffixConvention,
+        convention: SuffixConvention,
     ) -> Option<String> {
         use ParsedAmount::{Percent, Plain, Size, Time};
 
         let is_time = matches!(unit, ImplicitUnit::Time(_) | ImplicitUnit::UnknownTime);
-        let amount = ParsedAmount::parse(&self.text, units, is_time)?;
+        let amount = ParsedAmount::parse(&self.text, convention, is_time)?;
         match (amount, unit) {
-            (Plain(_) | Percent(_), _) if units == SuffixConvention::Kubernetes => {
+            (Plain(_) | Percent(_), _) if convention == SuffixConvention::Kubernetes => {
                 Some(self.text.replace(' ', "").replace("percent", "%"))
             }
-            (Size(bytes), ImplicitUnit::Size(1.0)) => format_size(bytes, units),
+            (Size(bytes), ImplicitUnit::Size(1.0)) => format_size(bytes, convention),
             (Size(number), ImplicitUnit::Size(factor))
             | (Time(number), ImplicitUnit::Time(factor)) => format_whole(number / factor),
             (Plain(number), _) | (Percent(number), ImplicitUnit::Percent) => format_whole(number),
@@ -268,7 +274,8 @@ impl ExpectedValue {
 
     /// Whether the text is a number, a size, a time or a version.
     pub(in crate::scenario::steps) fn is_amount(text: &str) -> bool {
-        ParsedAmount::parse(text, SuffixConvention::Redis, false).is_some()
+        let is_time = false;
+        ParsedAmount::parse(text, SuffixConvention::Redis, is_time).is_some()
             || parse_version(text).is_some()
     }
 
@@ -278,14 +285,15 @@ impl ExpectedValue {
         &self,
         actual: &str,
         unit: ImplicitUnit,
-        units: SuffixConvention,
+        convention: SuffixConvention,
     ) -> Option<&'static str> {
         let is_bare = split_suffix(actual).is_some_and(|(_, suffix)| suffix.is_empty());
         if !is_bare || !matches!(unit, ImplicitUnit::Unknown | ImplicitUnit::UnknownTime) {
             return None;
         }
 
-        match ParsedAmount::parse(&self.text, units, unit == ImplicitUnit::UnknownTime)? {
+        let is_time = unit == ImplicitUnit::UnknownTime;
+        match ParsedAmount::parse(&self.text, convention, is_time)? {
             ParsedAmount::Time(_) => Some("seconds"),
             ParsedAmount::Size(_) => Some("bytes"),
             ParsedAmount::Plain(_) | ParsedAmount::Percent(_) => None,
@@ -298,7 +306,7 @@ impl ExpectedValue {
         &self,
         actual: &str,
         unit: ImplicitUnit,
-        units: SuffixConvention,
+        convention: SuffixConvention,
     ) -> Result<Ordering, &'static str> {
         const NO_NUMBER: &str =
             "it is not a number; compare a field of it or its length, or write the text in quotes";
@@ -321,9 +329,10 @@ impl ExpectedValue {
         let is_time = matches!(unit, ImplicitUnit::Time(_) | ImplicitUnit::UnknownTime)
             || self.is_time()
             || seconds(actual).is_some();
-        let actual_amount = ParsedAmount::parse(actual, units, is_time).ok_or(NO_NUMBER)?;
-        let expected = ParsedAmount::parse(&self.text, units, is_time).ok_or(NO_NUMBER)?;
-        let actual = in_unit_of_expected(actual_amount, expected, has_suffix(actual), unit, units)?;
+        let actual_amount = ParsedAmount::parse(actual, convention, is_time).ok_or(NO_NUMBER)?;
+        let expected = ParsedAmount::parse(&self.text, convention, is_time).ok_or(NO_NUMBER)?;
+        let actual =
+            in_unit_of_expected(actual_amount, expected, has_suffix(actual), unit, convention)?;
 
         // Rounded, so that 100m equals 0.1.
         let rounded = |number: f64| (number * 1e9).round();
@@ -332,12 +341,13 @@ impl ExpectedValue {
 }
 
 /// Converts the actual amount to the unit of the expected one. Fails if their kinds do not fit.
+/// `unit` is the unit that the actual amount has if it has no suffix.
 fn in_unit_of_expected(
     actual: ParsedAmount,
     expected: ParsedAmount,
     actual_has_suffix: bool,
     unit: ImplicitUnit,
-    units: SuffixConvention,
+    convention: SuffixConvention,
 ) -> Result<f64, &'static str> {
     use ParsedAmount::{Percent, Plain, Size, Time};
 
@@ -352,7 +362,7 @@ fn in_unit_of_expected(
         // Zero needs no unit.
         (Time(_) | Percent(_), Plain(0.0), _) => Ok(number),
         // In Kubernetes, a share of the pods is not a number of pods.
-        (Percent(_), Plain(_), _) if units != SuffixConvention::Kubernetes => Ok(number),
+        (Percent(_), Plain(_), _) if convention != SuffixConvention::Kubernetes => Ok(number),
         // A suffix such as the `m` of `48m` has been applied already.
         (Plain(_), Size(_), _) if actual_has_suffix => Ok(number),
 

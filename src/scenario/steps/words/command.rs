@@ -1,5 +1,5 @@
-//! Parses the Redis command of a step, and knows the facts about it that neither its reply nor
-//! `COMMAND` gives.
+//! Parses the Redis command of a Gherkin step, and holds the facts about it that neither its reply
+//! nor Redis's `COMMAND` gives.
 //!
 //! The tables list command names, separated by spaces. A subcommand is written as `CONFIG|GET`.
 
@@ -13,21 +13,23 @@ use std::{fmt, str::FromStr};
 /// The thing that a command acts on, for commands that do not act on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum CommandScope {
-    /// It prepares later commands of its connection.
+    /// The command prepares later commands of its connection, as `SELECT` does.
     Prelude,
-    /// Its effect ends with its connection. A step can only ask whether Redis accepts it.
+    /// The effect of the command ends with its connection. A step can only ask whether Redis
+    /// accepts it.
     Connection,
-    /// It counts from the last write of its connection.
+    /// The command refers to the last write of its connection, as `WAIT` does.
     LastWrite,
-    /// It acts on one server. With several shards, `the master` means each of them.
+    /// The command acts on one server. With several shards, `the master` in a step means each of
+    /// their masters.
     Server,
     /// Each shard has an answer of its own.
     Shard,
-    /// Any shard will do.
+    /// The command can be sent to any shard.
     Anywhere,
 }
 
-/// The first row that names a command counts.
+/// The scope of each command. The first row that names a command counts.
 const SCOPES: &[(&str, CommandScope)] = &[
     ("AUTH HELLO MULTI SELECT WATCH", CommandScope::Prelude),
     (
@@ -141,6 +143,7 @@ impl StepCommand {
 
         let words: Vec<Vec<u8>> = shlex::split(&script)?
             .into_iter()
+            // Skip to `redis-cli`, and then past its options to the name of the command.
             .skip_while(|word| !Self::has_cli(word))
             .skip_while(|word| !Self::is_name(word))
             .map(String::into_bytes)
@@ -216,7 +219,8 @@ impl StepCommand {
         self.look_up(SCOPES)
     }
 
-    /// Returns the error message for a command that changes only its own connection.
+    /// Returns the error message for a command that changes only its own connection. The addressee
+    /// that it mentions is the part of a step that names the recipient, such as `the master`.
     pub(in crate::scenario::steps) fn connection_state_error(&self) -> String {
         format!(
             "{} would not last until the next step; write `in database 1` or `with the password \
@@ -241,7 +245,8 @@ impl StepCommand {
         self.name().contains('.')
     }
 
-    /// Whether RESP 3 adds types to its reply and changes nothing else.
+    /// Whether to ask for the types of RESP 3. That is right if RESP 3 adds types to the reply and
+    /// changes nothing else.
     pub(in crate::scenario::steps) fn wants_types(&self) -> bool {
         self.layout().is_none() && !self.is_module_command()
     }
@@ -251,6 +256,7 @@ impl StepCommand {
         self.look_up(CURSORS)
     }
 
+    /// Whether the command is a `SCAN` or the like with the cursor 0.
     pub(in crate::scenario::steps) fn begins_at_first_page(&self) -> bool {
         self.cursor().is_some_and(|cursor| self.word(cursor) == "0")
     }
@@ -265,12 +271,13 @@ impl StepCommand {
         self.is(FLAT_LISTS)
     }
 
-    /// Returns the key if the command lists its contents in such a way that the reply is empty only
-    /// for an empty key.
+    /// Returns the key that the command lists, provided that an empty reply proves that the key is
+    /// empty. That is not so if the command has a filter or skips the first items.
     pub(in crate::scenario::steps) fn listed_key(&self) -> Option<String> {
         let is_listing = self
             .is("HSCAN LRANGE SMEMBERS SSCAN XRANGE XREVRANGE ZRANGE ZREVRANGE ZSCAN")
             && !self.has_option("BYLEX BYSCORE MATCH");
+        // The word after the key is the cursor or the start of the range, if there is one.
         let is_from_start = ["", "0", "-", "+"].contains(&self.word(2).as_str());
         let has_all_scores = self.is("ZRANGE ZRANGEBYSCORE")
             && is_among("-INF 0", &self.word(2))
@@ -283,8 +290,10 @@ impl StepCommand {
         }
     }
 
-    /// Whether the length of its reply is the same for any number of entries.
+    /// Whether the reply wraps its entries in an outer list, whose length is the same for any
+    /// number of entries.
     pub(in crate::scenario::steps) fn has_envelope(&self) -> bool {
+        // `XPENDING key group`, without further arguments, returns a summary.
         let is_pending_summary = self.is("XPENDING") && self.0.len() == 3;
         self.is("XAUTOCLAIM XREAD XREADGROUP") || is_pending_summary
     }
@@ -331,13 +340,14 @@ impl StepCommand {
         }
         if self.is("EXISTS TOUCH") && self.0.len() > 2 {
             let key_count = self.0.len() - 1;
+            // The reply counts the keys that exist, so a lower number means that some are absent.
             return ValueMeaning {
                 nothing: AbsenceMarker::Below(key_count),
                 ..ValueMeaning::UNKNOWN
             };
         }
         if self.name() == "HGET"
-            && let [_, _, field] = self.words().as_slice()
+            && let [_command, _key, field] = self.words().as_slice()
         {
             return ValueMeaning::for_field(field);
         }

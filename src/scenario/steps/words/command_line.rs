@@ -33,6 +33,7 @@ fn read_quoted<'l>(
     word: &mut Vec<u8>,
 ) -> Result<&'l [u8], &'static str> {
     loop {
+        // The next byte of the word, and how many bytes of the input stand for it.
         let (byte, length) = match rest {
             [] => return Err("close its quotes"),
             [first, next, ..] if *first == quote && !next.is_ascii_whitespace() => {
@@ -55,6 +56,7 @@ fn decode_escape(letter: u8, after: &[u8]) -> (u8, usize) {
     if letter == b'x'
         && let Some(byte) = leading_hex_byte(after)
     {
+        // The escape has the form `\xFF`.
         return (byte, 4);
     }
 

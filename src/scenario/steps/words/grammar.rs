@@ -18,7 +18,8 @@ pub(crate) struct ParameterType {
     pub(crate) name: &'static str,
     /// The Cucumber expressions that the type accepts. An empty one makes the parameter optional.
     pub(crate) forms: &'static [&'static str],
-    /// The forms whose string is a name, each with the kind of thing it names, such as `Service`.
+    /// The forms whose `{string}` is the name of something. Each pair is such a form and the kind
+    /// of thing that it names, such as `Service`.
     pub(super) named: &'static [(&'static str, &'static str)],
     /// The regular expression of a type without forms.
     pub(super) pattern: &'static str,
@@ -41,15 +42,20 @@ pub(crate) struct Grammar(pub(crate) &'static [ParameterType]);
 
 impl Grammar {
     pub(crate) fn find(self, name: &str) -> Option<&'static ParameterType> {
-        self.0.iter().find(|kind| kind.name == name)
+        self.0.iter().find(|parameter_type| parameter_type.name == name)
     }
 
     /// Returns the regular expression of a type. It has no capture group.
-    pub(crate) fn pattern(self, kind: &ParameterType) -> String {
-        if kind.forms.is_empty() {
-            return kind.pattern.to_owned();
+    pub(crate) fn pattern(self, parameter_type: &ParameterType) -> String {
+        if parameter_type.forms.is_empty() {
+            return parameter_type.pattern.to_owned();
         }
-        kind.forms.iter().map(|form| self.translate(form, "?:")).collect::<Vec<_>>().join("|")
+        parameter_type
+            .forms
+            .iter()
+            .map(|form| self.translate(form, "?:"))
+            .collect::<Vec<_>>()
+            .join("|")
     }
 
     /// Translates a Cucumber expression to a regular expression with one group per parameter. The
@@ -60,8 +66,8 @@ impl Grammar {
             let words: Vec<&str> = piece.text.split(' ').map(word_pattern).collect();
             regex.push_str(&words.join(" "));
 
-            if let Some(kind) = piece.parameter.and_then(|name| self.find(name)) {
-                regex.push_str(&format!("({group_prefix}{})", self.pattern(kind)));
+            if let Some(parameter_type) = piece.parameter.and_then(|name| self.find(name)) {
+                regex.push_str(&format!("({group_prefix}{})", self.pattern(parameter_type)));
             }
         }
         regex
@@ -93,8 +99,9 @@ impl Grammar {
         self.arguments(form, text).map(|arguments| FormArguments(arguments.into_iter()))
     }
 
-    /// Returns each `{string}` that is nested in the form of a parameter, after the kind of thing
-    /// that it names, if any. Fails if any parameter of the text is not valid.
+    /// Returns each `{string}` that is nested in the form of a parameter. Each pair is the kind of
+    /// thing that the string names, if any, and the string itself. Fails if any parameter of the
+    /// text is not valid.
     pub(crate) fn strings_in_forms(
         self,
         expression: &str,
@@ -102,12 +109,13 @@ impl Grammar {
     ) -> Result<Vec<(Option<&'static str>, String)>, String> {
         let mut strings = Vec::new();
         for (type_name, argument) in self.parameters(expression, text) {
-            let Some(kind) = self.find(type_name) else { continue };
-            (kind.validate)(argument)?;
+            let Some(parameter_type) = self.find(type_name) else { continue };
+            (parameter_type.validate)(argument)?;
 
-            let form = kind.forms.iter().find(|form| self.arguments(form, argument).is_some());
+            let form =
+                parameter_type.forms.iter().find(|form| self.arguments(form, argument).is_some());
             let Some(form) = form else { continue };
-            let naming = kind.named.iter().find(|(naming_form, _)| naming_form == form);
+            let naming = parameter_type.named.iter().find(|(naming_form, _)| naming_form == form);
             let named_kind = naming.map(|(_, named_kind)| *named_kind);
 
             for (inner_type, inner_argument) in self.parameters(form, argument) {
@@ -144,8 +152,8 @@ impl Grammar {
             let Some(name) = piece.parameter else { continue };
 
             match self.find(name) {
-                Some(kind) if !kind.forms.is_empty() => {
-                    expanded.push_str(choose(index, kind.forms));
+                Some(parameter_type) if !parameter_type.forms.is_empty() => {
+                    expanded.push_str(choose(index, parameter_type.forms));
                     index += 1;
                 }
                 _ => expanded.extend(["{", name, "}"]),
@@ -158,7 +166,7 @@ impl Grammar {
     pub(crate) fn choices(self, expression: &str) -> Vec<&'static [&'static str]> {
         split_expression(expression)
             .filter_map(|piece| self.find(piece.parameter?))
-            .map(|kind| kind.forms)
+            .map(|parameter_type| parameter_type.forms)
             .filter(|forms| !forms.is_empty())
             .collect()
     }
@@ -178,7 +186,8 @@ fn split_expression(expression: &str) -> impl Iterator<Item = ExpressionPiece<'_
     })
 }
 
-/// Returns the pattern for one word of an expression. That of a verb also matches its plural.
+/// Returns the pattern for one word of an expression. The pattern of a verb also matches its
+/// plural.
 fn word_pattern(word: &str) -> &str {
     VERBS.iter().find(|(verb, _)| *verb == word).map_or(word, |(_, pattern)| *pattern)
 }
@@ -198,6 +207,7 @@ pub(super) fn unquoted(text: &str) -> String {
 pub(super) struct FormArguments<'t>(std::vec::IntoIter<&'t str>);
 
 impl FormArguments<'_> {
+    /// Returns the next argument, a `{string}`, without its quotes.
     pub(super) fn string(&mut self) -> String {
         unquoted(self.0.next().unwrap_or_default())
     }

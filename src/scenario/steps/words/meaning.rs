@@ -1,4 +1,5 @@
-//! Tables that say how to interpret the value of a command, a setting or a field.
+//! Tables that tell the checking steps how to interpret the reply to a Redis command, or the value
+//! of a setting or a field.
 //!
 //! A number alone is not enough for a check. `TTL` counts seconds, replies -2 for a missing key,
 //! and -1 for a key that never expires. In each table, a row begins with the names that it applies
@@ -9,9 +10,9 @@ use super::amount::ImplicitUnit;
 /// The value that stands for "absent". Nil and an empty list always do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum AbsenceMarker {
-    /// It is not known: perhaps 0, perhaps a negative number.
+    /// The value is not known: perhaps it is 0, perhaps a negative number.
     Unknown,
-    /// Only nil and an empty list.
+    /// Only nil and an empty list stand for "absent".
     Nil,
     /// Nil means "not done", and is an answer like any other.
     Declined,
@@ -32,7 +33,7 @@ pub(in crate::scenario::steps) struct ValueMeaning {
     pub(in crate::scenario::steps) nothing: AbsenceMarker,
     /// Numbers that are not amounts, each with its explanation.
     pub(in crate::scenario::steps) specials: &'static [(&'static str, &'static str)],
-    /// The possible values of a flag, separated by spaces.
+    /// The possible values of a setting or field that has only a few, separated by spaces.
     pub(in crate::scenario::steps) choices: &'static str,
 }
 
@@ -44,6 +45,8 @@ const MICROSECONDS: ImplicitUnit = ImplicitUnit::Time(1e-6);
 const BYTES: ImplicitUnit = ImplicitUnit::Size(1.0);
 
 // The base meanings from which the rows of the tables are built.
+
+/// A value without a known unit, which is absent only if it is nil or an empty list.
 const VALUE: ValueMeaning = ValueMeaning { nothing: AbsenceMarker::Nil, ..ValueMeaning::UNKNOWN };
 const COUNT: ValueMeaning =
     ValueMeaning { unit: ImplicitUnit::Plain, nothing: AbsenceMarker::Below(1), ..VALUE };
@@ -54,11 +57,13 @@ const EXPIRY: ValueMeaning = ValueMeaning {
 };
 const SETTING: ValueMeaning =
     ValueMeaning { nothing: AbsenceMarker::Never, choices: "yes no", ..VALUE };
+/// A limit for which 0 means that there is none.
 const LIMIT: ValueMeaning = ValueMeaning {
     nothing: AbsenceMarker::Unset("0"),
     specials: &[("0", "there is no limit"), ("0B", "there is no limit")],
     ..VALUE
 };
+/// A threshold for which 0 turns the feature off.
 const SWITCH: ValueMeaning = ValueMeaning { specials: &[("0", "it is off")], ..LIMIT };
 const ROLES: &str = "master slave sentinel";
 const POLICIES: &str = "noeviction allkeys-lru allkeys-lfu allkeys-lrm allkeys-random \
@@ -291,6 +296,7 @@ impl ValueMeaning {
         is_negative_time.then_some("a negative time stands for never")
     }
 
+    /// Whether the text is one of the possible values. Case is ignored.
     pub(in crate::scenario::steps) fn is_choice(self, text: &str) -> bool {
         self.choices.split_ascii_whitespace().any(|choice| choice.eq_ignore_ascii_case(text))
     }
@@ -304,9 +310,9 @@ fn unit_in(name: &str) -> Option<ImplicitUnit> {
 
     // The first word of `US_SESSION_TTL` or `MS_GRAPH_TTL` is not a unit.
     let has_prefix = words.len() > 1 && words[0].len() <= 2;
-    let candidates = if has_prefix { &words[1..] } else { &words[..] };
+    let candidate_words = if has_prefix { &words[1..] } else { &words[..] };
     for &(unit_words, unit) in UNIT_WORDS {
-        if candidates.iter().any(|word| is_among(unit_words, word)) {
+        if candidate_words.iter().any(|word| is_among(unit_words, word)) {
             return Some(unit);
         }
     }

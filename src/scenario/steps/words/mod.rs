@@ -1,8 +1,10 @@
 //! The typed parameters of steps. They are plain data, and run nothing.
 //!
-//! Most types list their forms with the `forms!` macro: each line maps a Cucumber expression to the
-//! value that it stands for. [`StepCheck`] combines four of them into the general checking step,
-//! such as `the length of the answer is at least 3 within 5 seconds`.
+//! A form is one way to write a parameter in a Gherkin step, such as `each replica`. Most types
+//! list their forms with the `forms!` macro: each line maps a Cucumber expression to the value that
+//! it stands for. [`StepCheck`] combines four of these types into the general checking step, such
+//! as `the length of the answer is at least 3 within 5 seconds`. An answer is the reply to the
+//! request that an earlier step has sent.
 
 mod amount;
 mod command;
@@ -78,15 +80,16 @@ const fn plain<T: FromStr<Err: ToString>>(
     }
 }
 
-/// Streams with a group, and with entries that were delivered and never acknowledged.
+/// The data that clients write for the word `streams`. It has a consumer group, and entries
+/// that were delivered and never acknowledged.
 pub(super) const STREAMS: run::ClientData =
     run::ClientData { kind: WorkloadKind::Streams, keys: &[(0, "stream:")] };
 
 /// Makes a type a step parameter with these forms. `$next` reads the arguments within a form, one
 /// per call.
 ///
-/// `names "file"` after a form says which kind of thing its string names. The dry run, `gate` and
-/// the start of applications use that.
+/// `names "file"` after a form says which kind of thing its string names. The dry run, the `gate`
+/// subcommand and the start of applications use that to learn which objects a step needs.
 macro_rules! forms {
     ($name:ident = $id:literal, $next:ident {
         $($form:literal $(names $kind:literal)? => $value:expr,)*
@@ -134,12 +137,14 @@ macro_rules! one_of {
     };
 }
 
+// The purpose for which applications use a Redis.
 one_of!(Use(applications::Use) = "use" {
     "cache" => applications::Use::Cache,
     "queue" => applications::Use::Queue,
     "store" => applications::Use::Store,
 });
 
+// The server that a fault hits.
 one_of!(Victim(run::Victim) = "victim" {
     "Redis" => run::Victim::Redis,
     "the master" => run::Victim::Master,
@@ -158,6 +163,7 @@ one_of!(Fault(RedisFaultKind) = "fault" {
     "isolated" => RedisFaultKind::Isolate,
 });
 
+// The kind of data that the test clients write.
 one_of!(Data(run::ClientData) = "data" {
     "keys" => run::ClientData::KEYS,
     "streams" => STREAMS,
@@ -172,14 +178,14 @@ one_of!(Amount(bool) = "amount" {
 /// The recipient of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Addressee {
-    /// On a Cluster, the owner of the command's key.
+    /// The current master. On a Cluster, that is the master which owns the command's key.
     Master,
     OldMaster,
     EachMaster,
     EachReplica,
     EachRedis,
     EachSentinel,
-    /// A workload or a pod.
+    /// The Redis workload or pod with this name.
     Named(String),
     Service(String),
     Workload(String),
@@ -201,8 +207,11 @@ forms!(Addressee = "addressee", next {
 /// How a connection differs from that of the deployment's own clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LoginOverride {
+    /// It does not differ.
     Usual,
+    /// It selects this database.
     Database(usize),
+    /// It logs in with these credentials. With neither, it does not log in.
     As { user: Option<String>, password: Option<String> },
 }
 
@@ -226,7 +235,9 @@ const MAX_CONCURRENT_REQUESTS: usize = 1000;
 /// How often a request is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Repetition {
+    /// This many times, one after the other.
     Times(usize),
+    /// This many times concurrently.
     AtOnce(usize),
     /// Once for each key that matches this `SCAN` pattern.
     EachKey(String),
@@ -274,15 +285,17 @@ pub(super) enum AnswerSelection {
     Last,
     /// The minimum and the maximum number of answers that may satisfy it.
     Count(usize, usize),
-    /// Not the answers, but how many there are.
+    /// The check compares the number of answers, and not their content.
     Number,
 }
 
-/// A request that changes nothing, so that a check can make it itself.
+/// Something that a check reads by itself, without an earlier request. Reading it changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reading {
+    /// The name of a Redis setting, and the servers to read it from.
     Setting(String, Addressee),
     Log(Addressee),
+    /// The Kubernetes object with this name.
     Object(String),
     /// The container of Redis in the manifests.
     Container,
@@ -325,7 +338,7 @@ pub(super) enum CheckComparison {
     Range(Option<ExpectedValue>, Option<ExpectedValue>),
     Present,
     Absent,
-    /// The expected value, and the JSON pointer to it.
+    /// `has "x" at "/a"`: the expected value, and the JSON pointer to it.
     HasAt(ExpectedValue, String),
     Success,
     /// An error that contains this text.
@@ -370,6 +383,7 @@ impl CheckComparison {
         }
     }
 
+    /// Whether the comparison asks how the request ended, and not what the answer contains.
     pub(super) fn is_about_status(&self) -> bool {
         matches!(self, Self::Success | Self::Error(_) | Self::Status(_) | Self::NoAnswer)
     }
@@ -481,7 +495,8 @@ impl StepCheck {
 
     /// Whether the subject is the content of answers, and not their number or a reading.
     fn examines_answers(&self) -> bool {
-        matches!(self.subject, CheckSubject::Answers(which) if which != AnswerSelection::Number)
+        let CheckSubject::Answers(selection) = self.subject else { return false };
+        selection != AnswerSelection::Number
     }
 
     /// Fails if the subject lacks the part or the status that the check asks for.
@@ -541,8 +556,8 @@ impl StepCheck {
         Ok(())
     }
 
-    /// Whether the check only sets an upper limit on the number of errors, or of answers with a
-    /// status.
+    /// Whether the check only sets an upper limit on the number of errors, or on the number of
+    /// answers with some HTTP status.
     pub(super) fn forbids_a_status(&self) -> bool {
         matches!(self.subject, CheckSubject::Answers(AnswerSelection::Count(0, _)))
             && matches!(self.comparison, CheckComparison::Error(_) | CheckComparison::Status(_))
@@ -573,7 +588,7 @@ impl StepCheck {
     }
 }
 
-/// `500 ms`, `1.5 s`, `30 seconds`, `2 minutes`, `1 hour`.
+/// The `{duration}` parameter: `500 ms`, `1.5 s`, `30 seconds`, `2 minutes`, `1 hour`.
 #[derive(Clone, Copy, Debug, Parameter)]
 #[param(name = "duration", regex = r"[0-9]+(?:\.[0-9]+)? ?(?:ms|s|seconds?|minutes?|hours?)")]
 pub(super) struct Duration(pub(super) time::Duration);

@@ -3,6 +3,9 @@
 //! A check can hold without proving anything: no write is lost in a failover that never happened.
 //! So steps state their premises here, and the runner lets a scenario pass only if all of them were
 //! met.
+//!
+//! A scenario checks a guarantee, and may end with steps that are only recommendations. An unmet
+//! premise of a recommendation only adds a note.
 
 use super::World;
 use crate::{
@@ -52,7 +55,7 @@ impl Premise {
             Self::ActionSucceeded => "the last When step failed, so it may have done nothing; run \
                                       one that succeeds before the check"
                 .into(),
-            Self::AtLeastOne(what) => format!("there was no {what} to check"),
+            Self::AtLeastOne(item) => format!("there was no {item} to check"),
             Self::Reached => "your own code never reached the deployment; connect to REDIS_URL in \
                               a command, or to deployment.redis() in Rust"
                 .into(),
@@ -89,7 +92,8 @@ impl World {
         let PremiseState { reached, has_asked, has_commands, .. } = &self.grounds;
         let has_connected = reached.as_ref().is_none_or(|reached| reached.load(Ordering::Relaxed));
 
-        // A step that Rust code ran says nothing about where a shell command connected.
+        // Rust code that runs steps has used the deployment, even without a connection of its own.
+        // That proves nothing if a shell command ran too, which may have connected elsewhere.
         let has_used_only_steps = *has_asked && !has_commands;
         self.require_premise(Premise::Reached, has_connected || has_used_only_steps);
     }
@@ -113,13 +117,13 @@ impl World {
         self.require_premise(Premise::ActionSucceeded, !self.fault.has_failed_before(self.step));
     }
 
-    /// States that a check left out a member, such as `alert RedisDown`. `why` completes a sentence
-    /// that begins with the member.
-    pub(crate) fn record_not_checked(&mut self, member: String, why: &str) {
+    /// States that a check left out one of the items that it covers, such as `alert RedisDown`.
+    /// `reason` completes a sentence that begins with the item.
+    pub(crate) fn record_not_checked(&mut self, item: String, reason: &str) {
         if self.recommendations.is_beyond_the_guarantee() {
-            self.stage.note(format!("a recommendation was tested in part: {member} {why}"));
+            self.stage.note(format!("a recommendation was tested in part: {item} {reason}"));
         } else {
-            self.stage.assumed.add(Assumption::not_asked(member, why));
+            self.stage.assumed.add(Assumption::not_asked(item, reason));
         }
     }
 
@@ -144,13 +148,13 @@ impl World {
 
     /// States that a check covers only one Redis workload, and leaves out the others.
     pub(in crate::scenario::steps) fn record_other_workloads_unchecked(&mut self) -> StepResult {
-        let asked = self.stage.redis()?.workload.name;
+        let checked = self.stage.redis()?.workload.name;
         for other in self.other_redis()? {
-            let why = format!(
-                "was not checked, only {asked}; add a scenario with: Given Redis \"{}\" runs",
+            let reason = format!(
+                "was not checked, only {checked}; add a scenario with: Given Redis \"{}\" runs",
                 other.name
             );
-            self.record_not_checked(format!("Redis {}", other.name), &why);
+            self.record_not_checked(format!("Redis {}", other.name), &reason);
         }
         Ok(())
     }

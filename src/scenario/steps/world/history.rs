@@ -1,9 +1,12 @@
 //! Builds the [`History`] of a scenario with faults: the timeline that reports draw. It judges
 //! nothing.
 //!
-//! There are three time bases. Agents record Unix time in nanoseconds (`_unix_ns`). The engine's
-//! observation counts milliseconds from the start of its [`SurvivalRun`] (`_ms`). The history
-//! counts from the start of the whole test run, as a `Duration`.
+//! There are three time bases. The agents in the client pods record Unix time in nanoseconds
+//! (`_unix_ns`). A [`SurvivalRun`], which drives one Redis, counts milliseconds from its own start
+//! (`_ms`). The history counts from the start of the whole test run, as a `Duration`.
+//!
+//! A [`Stood`] is a period in which one server stayed in one state, and a server's `stood` lists
+//! these periods. The `what` of an [`Event`] is its description.
 
 use crate::{
     report::evidence::Clock,
@@ -22,7 +25,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// The number of time bins in which writes are counted. Each is a few points wide on any screen.
+/// The number of time bins in which writes are counted. In a chart, each is then a few pixels wide.
 const BINS: u32 = 120;
 /// The maximum number of states per server. The shortest are merged.
 const MAX_STATES: usize = 60;
@@ -123,12 +126,15 @@ impl World {
         let outages = outages_of_run(self, run);
         let Some(outage) = longest(&outages) else { return };
         let clock = self.stage.evidence().clock();
-        let lost = longest_loss(&outages, comparison, &clock).unwrap_or_default();
+        let lost_span = longest_loss(&outages, comparison, &clock).unwrap_or_default();
 
-        let bound = if outage.recovered { "" } else { "over " };
-        let rpo =
-            if is_total { String::new() } else { format!("; RPO {} ms", lost.time().as_millis()) };
-        self.stage.note(format!("RTO {bound}{} ms{rpo}", outage.span.time().as_millis()));
+        let over_prefix = if outage.recovered { "" } else { "over " };
+        let rpo = if is_total {
+            String::new()
+        } else {
+            format!("; RPO {} ms", lost_span.time().as_millis())
+        };
+        self.stage.note(format!("RTO {over_prefix}{} ms{rpo}", outage.span.time().as_millis()));
     }
 
     /// Returns the Unix time at which each fault began.
@@ -162,8 +168,10 @@ fn outages_since(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Ve
     outages
 }
 
-/// Keeps the outages for the history. If the run skipped a probe's delay, the pod counts as ready
-/// only after that delay.
+/// Keeps the outages for the history.
+///
+/// The run may have skipped the delay of a readiness probe to save time. The event at which Redis
+/// became ready is then moved to the time at which Kubernetes would have found it ready.
 pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
     world.engine.outages = outages_of_run(world, run);
 
@@ -178,7 +186,7 @@ pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
     }
 }
 
-/// Converts a time of the engine's observation to a time of the history.
+/// Converts milliseconds since the start of `run` to a time of the history.
 fn from_observation_ms(world: &World, run: &SurvivalRun, at_ms: u64) -> Duration {
     let test_run_began = world.stage.evidence().clock().began();
     let offset = run.began.duration_since(test_run_began).unwrap_or_default();
@@ -237,10 +245,11 @@ impl FaultRecords<'_> {
         let mut events = self.all_events(&servers, first_fault);
         let outage = longest(self.outages).cloned();
         let loss = self.loss(first_fault);
-        let two_masters = self.observed.and_then(Observation::two_writable).map(|two| TwoMasters {
-            span: self.span(two.from_unix_ns, two.until_unix_ns),
-            servers: two.servers.map(ToOwned::to_owned),
-        });
+        let two_masters =
+            self.observed.and_then(Observation::two_writable).map(|writable_pair| TwoMasters {
+                span: self.span(writable_pair.from_unix_ns, writable_pair.until_unix_ns),
+                servers: writable_pair.servers.map(ToOwned::to_owned),
+            });
 
         // Choose the time to show, and divide it into bins of whole milliseconds.
         let starts = [
@@ -255,8 +264,8 @@ impl FaultRecords<'_> {
         };
         let shown = self.with_margins(eventful, first_fault);
         let shown_ms = u64::try_from(shown.time().as_millis()).unwrap_or(u64::MAX);
-        let bin = Duration::from_millis(shown_ms / u64::from(BINS) + 1);
-        let span = Span { from: shown.from, until: shown.from + bin * BINS };
+        let bin_width = Duration::from_millis(shown_ms / u64::from(BINS) + 1);
+        let span = Span { from: shown.from, until: shown.from + bin_width * BINS };
 
         // Leave out everything outside that time.
         events.retain(|event| event.at >= span.from);
@@ -265,7 +274,7 @@ impl FaultRecords<'_> {
             .filter_map(|server| clip_server(server, span))
             .take(MAX_LISTED)
             .collect();
-        let writes = (!self.ledger.writes.is_empty()).then(|| self.writes(span, bin));
+        let writes = (!self.ledger.writes.is_empty()).then(|| self.writes(span, bin_width));
 
         Some(History {
             span,
@@ -319,8 +328,8 @@ impl FaultRecords<'_> {
             }
         }
 
-        let whole = spans.into_iter().reduce(UnixSpan::union);
-        whole.map(|whole| self.span(whole.from, whole.until)).unwrap_or_default()
+        let covering_span = spans.into_iter().reduce(UnixSpan::union);
+        covering_span.map(|span| self.span(span.from, span.until)).unwrap_or_default()
     }
 
     /// Converts two Unix times to a span of the history.
@@ -341,11 +350,11 @@ impl FaultRecords<'_> {
         let until_fault = Span { from: first_lost, until: first_fault.max(first_lost) };
         let span = longest_loss(self.outages, comparison, &self.clock).unwrap_or(until_fault);
 
-        let total = is_total_loss(self.ledger, comparison, to_unix_ns(&self.clock, first_fault));
-        Some(Loss { span, writes: loss.writes, total })
+        let is_total = is_total_loss(self.ledger, comparison, to_unix_ns(&self.clock, first_fault));
+        Some(Loss { span, writes: loss.writes, total: is_total })
     }
 
-    /// Counts the writes of each fate in the bins of the span.
+    /// Counts the acknowledged, refused, unanswered and lost writes in each bin of the span.
     fn writes(&self, span: Span, bin: Duration) -> Writes {
         let mut acknowledged = Vec::new();
         let mut unknown = Vec::new();
@@ -379,6 +388,7 @@ impl FaultRecords<'_> {
 
     /// Returns the part of `shown` in which each client workload wrote, sorted by start.
     fn writing_periods(&self, shown: Span) -> Vec<Span> {
+        // The writes of one workload share a seed.
         let mut by_seed: BTreeMap<u64, UnixSpan> = BTreeMap::new();
         for write in &self.ledger.writes {
             let span = UnixSpan::for_write(write);
@@ -461,8 +471,8 @@ impl FaultRecords<'_> {
         let mut servers = Vec::new();
         for (index, lifetime) in lifetimes.into_iter().enumerate() {
             let span = self.span(lifetime.from, lifetime.until);
-            let stood = vec![Stood { span, state: State::Writable }];
-            servers.push(Server { name: name_of_process(index), stood });
+            let periods = vec![Stood { span, state: State::Writable }];
+            servers.push(Server { name: name_of_process(index), stood: periods });
         }
         servers
     }
@@ -471,21 +481,25 @@ impl FaultRecords<'_> {
     fn sentinel_events(&self) -> Vec<Event> {
         let Some(observed) = self.observed else { return Vec::new() };
 
-        let mut listed = BTreeSet::new();
+        let mut already_listed = BTreeSet::new();
         let mut events = Vec::new();
         for published in &observed.published {
             let Some((kind, master)) = parse_sentinel_message(published) else { continue };
-            if !listed.insert((kind, master)) {
+            if !already_listed.insert((kind, master)) {
                 continue;
             }
 
             let sentinel = &published.sentinel;
-            let what = match kind {
+            let description = match kind {
                 EventKind::SwitchMaster => format!("the {sentinel} names {master} as master"),
                 EventKind::ObjectivelyDown => describe_agreement(&published.message, master),
                 _ => format!("the {sentinel} counts {master} as down"),
             };
-            events.push(Event { at: from_unix_ns(&self.clock, published.at_unix_ns), kind, what });
+            events.push(Event {
+                at: from_unix_ns(&self.clock, published.at_unix_ns),
+                kind,
+                what: description,
+            });
         }
         events
     }
@@ -496,10 +510,10 @@ impl FaultRecords<'_> {
         let initial_states = usize::from(self.observed.is_some());
         let mut changes = server.stood.iter().skip(initial_states);
         let writable = changes
-            .find(|stood| stood.state == State::Writable && stood.span.from > first_fault)?;
+            .find(|period| period.state == State::Writable && period.span.from > first_fault)?;
 
-        let what = format!("{} takes writes", server.name);
-        Some(Event { at: writable.span.from, kind: EventKind::Writable, what })
+        let description = format!("{} takes writes", server.name);
+        Some(Event { at: writable.span.from, kind: EventKind::Writable, what: description })
     }
 }
 
@@ -511,7 +525,7 @@ fn last_change(
     two_masters: Option<&TwoMasters>,
 ) -> Option<Duration> {
     let states = servers.iter().flat_map(|server| &server.stood);
-    let mut times: Vec<Duration> = states.map(|stood| stood.span.from).collect();
+    let mut times: Vec<Duration> = states.map(|period| period.span.from).collect();
     times.extend(events.iter().map(|event| event.at));
     times.extend(outage.map(|outage| outage.span.until));
     times.extend(two_masters.map(|two_masters| two_masters.span.until));
@@ -532,9 +546,11 @@ fn name_of_process(index: usize) -> String {
 fn parse_sentinel_message(published: &Published) -> Option<(EventKind, &str)> {
     let words: Vec<&str> = published.message.split(' ').collect();
     let (kind, host) = match (published.channel.as_str(), words.as_slice()) {
-        ("+sdown", ["master", _, host, ..]) => (EventKind::SubjectivelyDown, *host),
-        ("+odown", ["master", _, host, ..]) => (EventKind::ObjectivelyDown, *host),
-        ("+switch-master", [_, _, _, host, _]) => (EventKind::SwitchMaster, *host),
+        ("+sdown", ["master", _name, host, ..]) => (EventKind::SubjectivelyDown, *host),
+        ("+odown", ["master", _name, host, ..]) => (EventKind::ObjectivelyDown, *host),
+        ("+switch-master", [_name, _old_host, _old_port, host, _port]) => {
+            (EventKind::SwitchMaster, *host)
+        }
         _ => return None,
     };
 
@@ -557,28 +573,28 @@ fn describe_agreement(message: &str, master: &str) -> String {
 /// Sorts the states of a server, closes the gaps between them, and merges equal neighbours. If
 /// there are more than [`MAX_STATES`], the shortest become part of the state before them.
 fn merge_states(mut states: Vec<Stood>) -> Vec<Stood> {
-    states.sort_by_key(|stood| stood.span.from);
-    for next in 1..states.len() {
-        if states[next].state == State::Silent {
+    states.sort_by_key(|period| period.span.from);
+    for index in 1..states.len() {
+        if states[index].state == State::Silent {
             // Silence is noticed only when a poll times out. It began after the last answer.
-            states[next].span.from = states[next - 1].span.until;
+            states[index].span.from = states[index - 1].span.until;
         } else {
-            states[next - 1].span.until = states[next].span.from;
+            states[index - 1].span.until = states[index].span.from;
         }
     }
 
-    let mut longest_first: Vec<Duration> = states.iter().map(|stood| stood.span.time()).collect();
+    let mut longest_first: Vec<Duration> = states.iter().map(|period| period.span.time()).collect();
     longest_first.sort_unstable_by(|left, right| right.cmp(left));
     let cutoff = longest_first.get(MAX_STATES).copied();
 
     let mut merged: Vec<Stood> = Vec::new();
-    for stood in states {
-        let is_too_short = cutoff.is_some_and(|cutoff| stood.span.time() <= cutoff);
+    for period in states {
+        let is_too_short = cutoff.is_some_and(|cutoff| period.span.time() <= cutoff);
         match merged.last_mut() {
-            Some(last) if last.state == stood.state || is_too_short => {
-                last.span.until = stood.span.until;
+            Some(last) if last.state == period.state || is_too_short => {
+                last.span.until = period.span.until;
             }
-            _ => merged.push(stood),
+            _ => merged.push(period),
         }
     }
     merged
@@ -586,12 +602,12 @@ fn merge_states(mut states: Vec<Stood>) -> Vec<Stood> {
 
 /// Cuts the states of a server to the span; `None` if no state is left.
 fn clip_server(server: Server, span: Span) -> Option<Server> {
-    let stood: Vec<Stood> = server
+    let periods: Vec<Stood> = server
         .stood
         .into_iter()
-        .filter_map(|stood| Some(Stood { span: stood.span.within(span)?, ..stood }))
+        .filter_map(|period| Some(Stood { span: period.span.within(span)?, ..period }))
         .collect();
-    if stood.is_empty() { None } else { Some(Server { stood, ..server }) }
+    if periods.is_empty() { None } else { Some(Server { stood: periods, ..server }) }
 }
 
 #[cfg(test)]

@@ -1,4 +1,8 @@
 //! The state that the steps of one scenario share.
+//!
+//! A [`Case`] is one scenario on one set of manifests, and the [`Target`] is the cluster or machine
+//! on which its pods run. The [`Evidence`] is the files and the timeline that a run saves for the
+//! reader of its report.
 
 pub(super) mod caveat;
 pub(super) mod grounds;
@@ -32,18 +36,24 @@ use tokio::sync::watch;
 
 /// The state of one scenario. Every step function gets it as its first argument.
 pub struct World {
+    /// The manifests, the target that runs them, and the result of applying them.
     pub(crate) stage: ScenarioStage,
+    /// The client pod, and the values that steps leave for later steps.
     pub(super) data: ScenarioData,
+    /// The faults and other actions of the steps so far.
     pub(crate) fault: FaultTimeline,
     /// The survival engine, which writes data, injects faults and finds lost writes.
     pub(super) engine: SurvivalState,
     pub(super) applications: ApplicationState,
+    /// Whether the remaining steps are only recommended, and the warnings so far.
     pub(super) recommendations: Recommendations,
     /// The index of the current step.
     pub(crate) step: usize,
     /// The number of steps that the user's own code has inserted up to the current step.
     pub(super) inserted: usize,
+    /// The conditions without which a passed check would prove nothing.
     pub(crate) grounds: grounds::PremiseState,
+    /// Further values that steps leave for later steps, one of each type.
     pub(crate) state: state::TypeMap,
 }
 
@@ -58,9 +68,9 @@ impl fmt::Debug for World {
 impl World {
     /// Creates the state of a case before its first step.
     #[must_use]
-    pub fn of(case: Case, places: Arc<Environments>, evidence: Evidence) -> Self {
+    pub fn of(case: Case, environments: Arc<Environments>, evidence: Evidence) -> Self {
         Self {
-            stage: ScenarioStage::new(case, places, evidence),
+            stage: ScenarioStage::new(case, environments, evidence),
             data: ScenarioData::default(),
             fault: FaultTimeline::default(),
             engine: SurvivalState::default(),
@@ -90,14 +100,15 @@ impl World {
         self.stage.evidence()
     }
 
-    /// Whether the case's mutant has changed something. Also true for a case without a mutant.
+    /// Whether the case's mutant, a deliberate mistake in the manifests, has changed something.
+    /// Also true for a case without a mutant.
     #[must_use]
     pub fn mutated(&self) -> bool {
         self.stage.mutated
     }
 
-    /// Reassesses the failure of a step, which an assumption of the run or a crashing exporter may
-    /// have caused.
+    /// Reassesses the failure of a step. A difference between the test and production, or a
+    /// crashing metrics exporter, may have caused it instead of the manifests.
     pub(crate) fn reassess_failure(&self, failure: Failure) -> Failure {
         let current_step = self.stage.case.scenario.steps.get(self.step);
         let is_start_failure = self.has_only_files()
@@ -108,7 +119,8 @@ impl World {
         self.stage.blame_exporter(failure)
     }
 
-    /// Whether an exporter crashes here that another attempt would leave out.
+    /// Whether a metrics exporter crashes here, which another attempt of the scenario would leave
+    /// out.
     pub(crate) async fn has_crashing_exporter(&mut self) -> bool {
         match self.stage.find_crashing_exporters().await {
             Ok(is_crashing) => is_crashing,
