@@ -1,8 +1,12 @@
 //! The mutants for the guarantees of `agentsmith/message-bus`.
 //!
-//! A mutant is a deliberate mistake that must make one guarantee fail. Its `killer` names the step
-//! that must fail and a part of the expected message. A function that changes the manifests returns
-//! `false` if it finds nothing to change.
+//! A mutant is a deliberate mistake in the manifests that must make one guarantee fail, which shows
+//! that the guarantee's scenario can detect it. `what` describes the mistake for the report.
+//! `killer` is the failure that must detect it: a part of the step's text, and a part of its
+//! message.
+//!
+//! `Change::Objects` edits the manifests with a function, which returns `false` if it finds nothing
+//! to change. `Change::Instead` applies another overlay.
 
 use crate::{
     manifest::ManifestSet,
@@ -16,8 +20,8 @@ use crate::{
 };
 use serde_json::{Value, json};
 
-/// A dispatcher that never replaces its first connection to Redis. A restart of Redis and a network
-/// partition each reveal this in a different step.
+/// A dispatcher that never replaces its first connection to Redis. Two mutants use it, because a
+/// restart of Redis and a network partition each reveal it in a different step.
 const NEVER_RECONNECTS: Change =
     Change::Objects(|manifests| configure_dispatcher(manifests, "/data/RECONNECT", "false"));
 

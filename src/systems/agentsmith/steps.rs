@@ -1,7 +1,11 @@
 //! Steps that submit jobs to the dispatcher and check what becomes of them.
 //!
 //! The dispatcher is the workload that accepts jobs over HTTP and keeps one Redis stream for each.
-//! The steps use the HTTP API of the example server in `dispatcher/`.
+//! The steps use the HTTP API of the example server in `dispatcher/`, which this tool runs in the
+//! place of the dispatcher's image.
+//!
+//! A step returns `Failure::violated` if a guarantee is broken, `Failure::broken` if it cannot
+//! decide, and `Failure::absent` if the manifests lack the thing to check.
 
 use crate::{
     base::{
@@ -22,8 +26,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// An idle dispatcher answers at once. On two busy cores, or while it reconnects, it may take a few
-/// seconds.
+/// How long a step waits for the dispatcher. An idle dispatcher answers at once. On two busy cores,
+/// or while it reconnects, it may take a few seconds.
 const DISPATCHER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The timeouts for a job that is submitted during or after a fault. They are longer than the
@@ -41,13 +45,16 @@ const LONG_JOB: JobSize = JobSize { steps: 1200, duration_ms: 600_000 };
 /// The most seconds that may pass between the first entry of a stream and a check of its TTL.
 const MAX_STREAM_AGE_SECONDS: i64 = 60;
 
+/// The Redis database that holds the streams.
+const DATABASE: u64 = 0;
+
 /// The reply to `TTL` and `PTTL` for a key that does not exist.
 const TTL_NO_KEY: i64 = -2;
 /// The reply to `TTL` and `PTTL` for a key that never expires.
 const TTL_NO_EXPIRY: i64 = -1;
 
-/// The system's document defines no API for the dispatcher, so a dispatcher with another API than
-/// this one violates no guarantee.
+/// The HTTP API that these steps need. The design document of `agentsmith` defines no API, so a
+/// dispatcher with another one violates no guarantee: `API.missing` skips the scenario.
 const API: ExampleApi = ExampleApi {
     system: "agentsmith",
     guarantees: &["BUS-5", "BUS-12"],
@@ -190,25 +197,26 @@ impl Dispatcher {
 /// Finds the dispatcher: a long-running client of Redis that is behind a Service. A workload with
 /// `dispatcher` in its name is preferred.
 async fn find_dispatcher(world: &mut World) -> StepResult<Dispatcher> {
-    let set = world.stage.set()?;
+    let manifests = world.stage.set()?;
     let redis = world.stage.redis()?;
     let roles = world.stage.roles()?;
-    let containers: Vec<&ContainerId> = roles
+    // A client that `ends` is a Job or an init container.
+    let client_containers: Vec<&ContainerId> = roles
         .clients
         .iter()
         .filter(|client| !client.ends && client.id.workload.namespace == redis.workload.namespace)
         .map(|client| &client.id)
         .collect();
 
-    let behind_service = containers
-        .iter()
-        .filter_map(|&container| Some((container, first_service_port(&set, &container.workload)?)));
+    let behind_service = client_containers.iter().filter_map(|&container| {
+        Some((container, first_service_port(&manifests, &container.workload)?))
+    });
     // `false` sorts first, so a matching name wins.
     let preferred =
         behind_service.min_by_key(|(container, _)| !container.workload.name.contains("dispatcher"));
     let Some((container, (service, port))) = preferred else {
-        return Err(match place_of_any_redis_url(&set) {
-            Some(place) if containers.is_empty() => Failure::violated_at(
+        return Err(match place_of_any_redis_url(&manifests) {
+            Some(place) if client_containers.is_empty() => Failure::violated_at(
                 place,
                 "the address of Redis that a workload is given leads to no Redis of its namespace",
             ),
@@ -227,11 +235,12 @@ async fn find_dispatcher(world: &mut World) -> StepResult<Dispatcher> {
 }
 
 /// Returns the location of the first environment variable that holds a Redis URL. If the Redis
-/// under test has no clients, that URL leads somewhere else.
-fn place_of_any_redis_url(set: &ManifestSet) -> Option<Place> {
-    set.workloads()
+/// under test has no clients, that URL must be wrong, since it leads somewhere else.
+fn place_of_any_redis_url(manifests: &ManifestSet) -> Option<Place> {
+    manifests
+        .workloads()
         .flat_map(|workload| workload.containers())
-        .flat_map(|container| set.environment(&container))
+        .flat_map(|container| manifests.environment(&container))
         .find(|variable| variable.value.as_deref().is_some_and(is_redis_url))
         .map(|variable| variable.place)
 }
@@ -242,20 +251,24 @@ fn is_redis_url(value: &str) -> bool {
 
 /// Returns the location of the workload's name in the manifests.
 fn place_of_workload(world: &World, workload: &ObjectKey) -> Option<Place> {
-    let set = world.stage.set().ok()?;
-    let workload = set.get(workload).and_then(Workload::of)?;
+    let manifests = world.stage.set().ok()?;
+    let workload = manifests.get(workload).and_then(Workload::of)?;
     Some(workload.object.place_of("/metadata/name"))
 }
 
 /// Returns the location of the variable that probably sets the TTL of a stream which has
 /// `seconds_left` to live. Falls back to the location of the workload.
-fn place_of_ttl_variable(world: &World, key: &ObjectKey, seconds_left: i64) -> Option<Place> {
-    let set = world.stage.set().ok()?;
-    let workload = set.get(key).and_then(Workload::of)?;
+fn place_of_ttl_variable(
+    world: &World,
+    workload_key: &ObjectKey,
+    seconds_left: i64,
+) -> Option<Place> {
+    let manifests = world.stage.set().ok()?;
+    let workload = manifests.get(workload_key).and_then(Workload::of)?;
 
     // Part of the configured TTL has already passed.
     let possible_ttls = seconds_left..=seconds_left + MAX_STREAM_AGE_SECONDS;
-    for variable in workload.containers().flat_map(|container| set.environment(&container)) {
+    for variable in workload.containers().flat_map(|container| manifests.environment(&container)) {
         if let Some(value) = &variable.value
             && let Ok(seconds) = value.parse::<i64>()
             && possible_ttls.contains(&seconds)
@@ -263,7 +276,7 @@ fn place_of_ttl_variable(world: &World, key: &ObjectKey, seconds_left: i64) -> O
             return Some(variable.place);
         }
     }
-    place_of_workload(world, key)
+    place_of_workload(world, workload_key)
 }
 
 /// Returns the job that an earlier step of the scenario submitted.
@@ -283,6 +296,8 @@ async fn the_dispatcher_is_ready(world: &mut World) -> StepResult {
     let dispatcher = find_dispatcher(world).await?;
     let workload = &dispatcher.workload;
 
+    // If our example server ran in place of the image, it may be the reason why the pods are not
+    // ready. The assumption records that, and `held_against` then skips the check.
     let is_example =
         world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == *workload);
     let assumption = if is_example {
@@ -321,7 +336,7 @@ async fn a_job_is_in_flight(world: &mut World) -> StepResult {
 #[when("a job has completed")]
 async fn a_job_has_completed(world: &mut World) -> StepResult {
     let dispatcher = find_dispatcher(world).await?;
-    let endpoint = world.endpoint(0).await?;
+    let endpoint = world.endpoint(DATABASE).await?;
 
     let job = dispatcher.submit(MEDIUM_JOB, Limits::PATIENT).await?.map_err(refused_job)?;
     Until::within(DISPATCHER_TIMEOUT)
@@ -340,10 +355,12 @@ async fn the_job_is_reported_lost(world: &mut World) -> StepResult {
     let job = submitted_job(world)?;
     let Err(failure) = dispatcher.wait_for_state(&job, "lost").await else { return Ok(()) };
 
-    // With persistence, a setting of Redis has kept the stream.
+    // With persistence, Redis has kept the stream, so its settings are to blame.
     let redis = world.stage.redis()?;
     let config = &redis.role.server.config;
-    let has_persistence = config.is_on("appendonly", false) || !config.saves().is_empty();
+    let is_on_by_default = false;
+    let has_persistence =
+        config.is_on("appendonly", is_on_by_default) || !config.saves().is_empty();
     if has_persistence {
         return Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly", "save"])));
     }
@@ -409,14 +426,17 @@ fn explain_no_new_job(world: &World, workload: &ObjectKey, mut failure: Failure)
                not renew")]
 async fn its_stream_has_a_time_to_live(world: &mut World, max_seconds: i64) -> StepResult {
     let Dispatcher { workload, client, .. } = find_dispatcher(world).await?;
-    world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
+
+    // This tool invents a stand-in for a ConfigMap or Secret that no file holds. A TTL that comes
+    // from a stand-in would prove nothing.
+    world.stage.needs_real_variables(&workload, |_container, name| name.contains("TTL"))?;
     let stand_ins = world.stage.stand_ins_of(&workload)?;
     if let Some(config_map) = stand_ins.iter().find(|key| key.kind == "ConfigMap") {
         return Err(Failure::absent(supply_advice(config_map)));
     }
 
     let stream = submitted_job(world)?.stream;
-    let endpoint = world.endpoint(0).await?;
+    let endpoint = world.endpoint(DATABASE).await?;
     let first_ttl_ms = read_ttl_ms(world, &endpoint, &stream).await?;
     if let Some(problem) = describe_wrong_ttl(&stream, first_ttl_ms, max_seconds) {
         let place = if first_ttl_ms > 0 {
@@ -456,7 +476,8 @@ async fn read_ttl_ms(world: &mut World, endpoint: &Endpoint, stream: &str) -> St
     Ok(reply.as_i64().unwrap_or(TTL_NO_KEY))
 }
 
-/// Returns `None` if the stream exists and expires within `max_seconds`.
+/// Says what is wrong with a reply to `PTTL`. Returns `None` if the stream exists and expires
+/// within `max_seconds`.
 fn describe_wrong_ttl(stream: &str, ttl_ms: i64, max_seconds: i64) -> Option<String> {
     match ttl_ms {
         TTL_NO_KEY => Some(format!("there is no stream {stream}")),
@@ -491,9 +512,9 @@ async fn wait_for_three_entries(
 #[then(expr = "its stream was given at least {int} seconds to live")]
 async fn its_stream_lives_long_enough(world: &mut World, min_seconds: i64) -> StepResult {
     let Dispatcher { workload, .. } = find_dispatcher(world).await?;
-    world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
+    world.stage.needs_real_variables(&workload, |_container, name| name.contains("TTL"))?;
     let stream = submitted_job(world)?.stream;
-    let endpoint = world.endpoint(0).await?;
+    let endpoint = world.endpoint(DATABASE).await?;
 
     let seconds_left = match world.command(&endpoint, &["TTL", &stream]).await?.as_i64() {
         Some(TTL_NO_EXPIRY) => return Ok(()),
@@ -518,7 +539,7 @@ async fn its_stream_lives_long_enough(world: &mut World, min_seconds: i64) -> St
 #[then("its stream is gone")]
 async fn its_stream_is_gone(world: &mut World) -> StepResult {
     let job = submitted_job(world)?;
-    match world.in_database(0, &["EXISTS", &job.stream]).await?.as_i64() {
+    match world.in_database(DATABASE, &["EXISTS", &job.stream]).await?.as_i64() {
         Some(0) => Ok(()),
         _ => Err(Failure::violated(format!(
             "the job is done and the stream {} still exists",

@@ -1,8 +1,13 @@
 //! The mutants for the guarantees of `aikernel/distributed-cache`.
 //!
-//! A mutant is a deliberate mistake that must make one guarantee fail. Its `killer` names the step
-//! that must fail and a part of the expected message. A function that changes the manifests returns
-//! `false` if it finds nothing to change.
+//! A mutant is a deliberate mistake in the manifests that must make one guarantee fail, which shows
+//! that the guarantee's scenario can detect it. `what` describes the mistake for the report.
+//! `killer` is the failure that must detect it: a part of the step's text, and a part of its
+//! message.
+//!
+//! `Change::Objects` edits the manifests with a function, which returns `false` if it finds nothing
+//! to change. `Change::Instead` applies another overlay, or the base for `.`. `Change::Runbook`
+//! removes lines from a block of shell commands in the system's README.
 
 use crate::{
     manifest::ManifestSet,
@@ -98,8 +103,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-5",
         what: "all Sentinels have the same id, and one is enough",
         change: Change::Objects(|manifests| {
-            let id = format!("6379 1\nsentinel myid {}", "0".repeat(40));
-            edit_script(manifests, "start-sentinel", "6379 $QUORUM", &id)
+            let with_fixed_id = format!("6379 1\nsentinel myid {}", "0".repeat(40));
+            edit_script(manifests, "start-sentinel", "6379 $QUORUM", &with_fixed_id)
         }),
         // A fault is only injected once the Sentinels know each other, and these never do.
         killer: Killer {
@@ -367,8 +372,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "kustomize's includeSelectors adds a common label to the policy's selector for \
                clients",
         change: Change::Objects(|manifests| {
-            let client = "/spec/ingress/0/from/1/podSelector/matchLabels/part-of";
-            set(object(manifests, "NetworkPolicy", "redis"), client, json!("aikernel"))
+            let client_label = "/spec/ingress/0/from/1/podSelector/matchLabels/part-of";
+            set(object(manifests, "NetworkPolicy", "redis"), client_label, json!("aikernel"))
         }),
         killer: Killer {
             step: "and Prometheus reach the Redis pods",
@@ -698,6 +703,7 @@ fn edit_appsettings(manifests: &mut ManifestSet, from: &str, to: &str) -> bool {
     replace_in_config_file(manifests, "catalog-api", "appsettings.json", from, to)
 }
 
+/// Makes `may_lead`, a function of the start script, delete the data files and return at once.
 fn restart_master_without_data(manifests: &mut ManifestSet) -> bool {
     let delete_data = "may_lead() {\n  rm -rf /data/appendonlydir /data/dump.rdb; return";
     edit_script(manifests, "start-redis", "may_lead() {", delete_data)
@@ -727,6 +733,7 @@ fn replace_claims_with_empty_dir(manifests: &mut ManifestSet) -> bool {
         && remove(stateful_set(manifests), "/spec/volumeClaimTemplates")
 }
 
+/// Makes the start script put the password into a `sed` expression without escaping it.
 fn put_password_in_sed_expression(manifests: &mut ManifestSet) -> bool {
     let escaped = "$(sed 's/[\\\\\"]/\\\\&/g' /run/secrets/redis/password)";
     let unescaped = "$(echo PASSWORD | sed \"s/PASSWORD/$(cat /run/secrets/redis/password)/\")";

@@ -1,7 +1,9 @@
 //! Gives steps access to the running deployment.
 //!
 //! A scenario has one [`SurvivalRun`], which knows the deployment's servers, their login and their
-//! health. It is started when the first step needs it.
+//! health. It is started when the first step needs it. Its plan says what is deployed, and its
+//! client is the pod that sends commands to Redis. Each poll gives a view: the state of every
+//! member, which is a Redis or Sentinel container.
 
 use crate::{
     base::wait::{Look, Until},
@@ -37,9 +39,9 @@ pub(in crate::scenario::steps) struct ServerInstance {
     pub(in crate::scenario::steps) name: String,
     pub(in crate::scenario::steps) container: ContainerRef,
     pub(in crate::scenario::steps) endpoint: Endpoint,
-    /// The pod's name in a headless Service.
+    /// The DNS name that a headless Service gives the pod.
     pub(in crate::scenario::steps) host: Option<String>,
-    /// Its container in the manifests.
+    /// The server's container as the manifests describe it.
     pub(in crate::scenario::steps) server: roles::Server,
     pub(in crate::scenario::steps) is_sentinel: bool,
     /// Whether it answered the last poll.
@@ -68,8 +70,8 @@ impl ServerInstance {
         self.server.place_of_setting(name)
     }
 
-    /// Returns a suffix such as ` on redis-1` for a message. It is empty if `instances` has only
-    /// one.
+    /// Returns a suffix such as ` on redis-1` for a message. The suffix is empty if this is the
+    /// only one of the `instances`.
     pub(in crate::scenario::steps) fn message_suffix(&self, instances: &[Self]) -> String {
         if instances.len() > 1 { format!(" on {}", self.name) } else { String::new() }
     }
@@ -80,22 +82,24 @@ impl World {
     /// accepts writes in time. Later calls reload it if the manifests or the client have changed.
     pub(in crate::scenario::steps) async fn run(&mut self) -> StepResult<Rc<SurvivalRun>> {
         let Some(mut run) = self.engine.run.clone() else {
-            let limit = if self.stage.case.tests_one_redis() {
+            let timeout = if self.stage.case.tests_one_redis() {
                 None
             } else {
                 Some(self.stage.start_limit()?)
             };
-            return Box::pin(start(self, limit)).await;
+            return Box::pin(start(self, timeout)).await;
         };
 
-        // An upgrade changes the manifests itself.
+        // An event such as an upgrade gives the run its new manifests itself, so it needs no
+        // reload.
         let is_plan_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?)
             || self.stage.case.injected_events().any(Event::changes_manifests);
         let keeps_client = is_plan_current && self.data.has_client(&run.deployment.client);
         let new_plan = if is_plan_current { None } else { Some(deploy::plan(self)?) };
         let new_client = if keeps_client { None } else { Some(self.client().await?) };
 
-        // Reloading needs the only reference. So while a step holds the run, nothing changes it.
+        // Reloading needs the only reference to the run, so the world's own is taken out. While a
+        // step still holds another one, the run is not reloaded.
         self.engine.run = None;
         let reloaded = match Rc::get_mut(&mut run) {
             Some(run) => run.reload(new_plan, new_client).await,
@@ -108,22 +112,23 @@ impl World {
     }
 
     /// Waits until every Redis pod is ready and Redis answers through its Service. Without a
-    /// `limit`, waits as long as the manifests allow.
-    pub(crate) async fn redis_becomes_ready(&mut self, limit: Option<Duration>) -> StepResult {
+    /// `timeout`, waits as long as the manifests allow.
+    pub(crate) async fn redis_becomes_ready(&mut self, timeout: Option<Duration>) -> StepResult {
         if self.engine.run.is_some() {
-            return await_ready(self, limit).await;
+            return await_ready(self, timeout).await;
         }
         Box::pin(
-            self.run_first_start(async move |world: &mut Self| await_ready(world, limit).await),
+            self.run_first_start(async move |world: &mut Self| await_ready(world, timeout).await),
         )
         .await
     }
 
-    /// Waits until Redis answers through its Service, which learns of ready pods a moment late.
+    /// Waits until Redis answers through its Service, which learns of ready pods only after a
+    /// moment.
     pub(in crate::scenario::steps) async fn await_service_answer(
         &mut self,
         run: &SurvivalRun,
-        limit: Duration,
+        timeout: Duration,
     ) -> StepResult {
         let Some(service) = run.service_endpoint().await? else {
             self.stage.note(format!(
@@ -133,7 +138,7 @@ impl World {
             return Ok(());
         };
 
-        Until::within(limit.max(MIN_SERVICE_TIMEOUT))
+        Until::within(timeout.max(MIN_SERVICE_TIMEOUT))
             .every(SERVICE_POLL_INTERVAL)
             .met(format!("PONG from {service}"), || ping_service(run, &service))
             .await
@@ -152,23 +157,24 @@ impl World {
             return Ok(run);
         }
 
-        let settling = run.await_steady_state().await?;
+        let final_state = run.await_steady_state().await?;
         let message = "the deployment is not healthy before any fault";
-        self.ensure_settled(&run, message, settling).await.map_err(Failure::blocked)?;
+        self.ensure_settled(&run, message, final_state).await.map_err(Failure::blocked)?;
         Ok(run)
     }
 
-    /// Fails with `message` and a diagnosis if a wait has ended with problems.
+    /// Fails with `message` and a diagnosis if the state in which a wait has ended still has
+    /// problems.
     pub(in crate::scenario::steps) async fn ensure_settled(
         &mut self,
         run: &SurvivalRun,
         message: &str,
-        settling: SettledState,
+        final_state: SettledState,
     ) -> StepResult {
-        if settling.problems.is_empty() {
+        if final_state.problems.is_empty() {
             Ok(())
         } else {
-            Err(diagnose::unhealthy_failure(self, run, message, settling).await)
+            Err(diagnose::unhealthy_failure(self, run, message, final_state).await)
         }
     }
 
@@ -194,8 +200,8 @@ impl World {
         run.shard_masters().iter().map(|master| ServerInstance::from_member(&run, master)).collect()
     }
 
-    /// Returns the master of the first shard, for a check that cannot ask the others. Records that
-    /// they were left out.
+    /// Returns the master of the first shard, for a check that cannot ask the other masters. The
+    /// result of the scenario says that those were not checked.
     pub(in crate::scenario::steps) async fn first_master(&mut self) -> StepResult<ServerInstance> {
         let mut masters = self.every_master().await?.into_iter();
         let first = masters.next().ok_or_else(|| Failure::broken("no master accepts writes"))?;
@@ -212,54 +218,62 @@ impl World {
     pub(in crate::scenario::steps) async fn every_redis(
         &mut self,
     ) -> StepResult<Vec<ServerInstance>> {
-        instances(self, false).await
+        let are_sentinels = false;
+        instances(self, are_sentinels).await
     }
 
     /// Returns every Sentinel. Fails if one is missing.
     pub(in crate::scenario::steps) async fn every_sentinel(
         &mut self,
     ) -> StepResult<Vec<ServerInstance>> {
-        instances(self, true).await
+        let are_sentinels = true;
+        instances(self, are_sentinels).await
     }
 }
 
-/// Starts the scenario's run. `limit` is how long the pods may take to start; without it, as long
-/// as their manifests allow.
-async fn start(world: &mut World, limit: Option<Duration>) -> StepResult<Rc<SurvivalRun>> {
+/// Starts the scenario's run. `timeout` is how long the pods may take to start. It is `None` for a
+/// scenario that deploys only one Redis with its dependencies; the pods may then take as long as
+/// their manifests allow.
+async fn start(world: &mut World, timeout: Option<Duration>) -> StepResult<Rc<SurvivalRun>> {
     world.stage.require_redis_images()?;
     let plan = deploy::plan(world)?;
     skip_if_untestable(&plan)?;
 
+    // The peers are the Redis under test, and each Redis and Sentinel that may belong to it.
     let workloads = peers(&plan.roles, &plan.redis)
         .iter()
-        .map(|(server, _)| server.id.workload.clone())
+        .map(|(server, _is_sentinel)| server.id.workload.clone())
         .collect();
     let missing_tool = world.stage.watch_for_missing_tool(workloads).await?;
     let target = world.stage.target().await?;
     let client = world.client().await?;
 
-    // A scenario that applies the manifests in a `When` step tests its own order.
-    let chooses_order = !world.fault.has_acted_before(world.step);
-    let started = async move {
-        let run = SurvivalRun::start(plan, target, client, limit).await?;
-        if chooses_order { run.start_in_order(limit).await } else { Ok(run) }
+    // The run may restart workloads that failed because they started too early. It must not do so
+    // for a scenario that applies the manifests in a `When` step, which tests its own order.
+    let may_correct_order = !world.fault.has_acted_before(world.step);
+    let starting = async move {
+        let run = SurvivalRun::start(plan, target, client, timeout).await?;
+        if may_correct_order { run.start_in_order(timeout).await } else { Ok(run) }
     };
-    // Stop waiting if a start script keeps calling a tool that its stand-in lacks.
+    // A stand-in is a program of this machine that runs in place of an image. Stop waiting if a
+    // start script keeps calling a tool that the stand-in lacks.
     let run = tokio::select! {
-        run = Box::pin(started) => Rc::new(run?),
+        run = Box::pin(starting) => Rc::new(run?),
         failure = missing_tool => return Err(failure?),
     };
+    // The report must say how the run helped the deployment to start.
     Box::pin(interventions::record(world, &run)).await;
 
-    if limit.is_none() {
+    if timeout.is_none() {
         judge::explain_crashes(world, &run).await?;
         if !run.is_writable() {
+            // This fails with the findings that explain the failed start, if there are any.
             Box::pin(judge::judge(world, &run)).await?;
             return Err(Failure::broken(format!("no master accepts writes: {}", run.view())));
         }
     } else if !run.is_writable() {
-        let before = run.observation.borrow().before.clone();
-        return Err(diagnose::unhealthy_failure(world, &run, &run.readiness(), before).await);
+        let start_state = run.observation.borrow().before.clone();
+        return Err(diagnose::unhealthy_failure(world, &run, &run.readiness(), start_state).await);
     }
 
     Ok(Rc::clone(world.engine.run.insert(run)))
@@ -267,7 +281,7 @@ async fn start(world: &mut World, limit: Option<Duration>) -> StepResult<Rc<Surv
 
 /// Skips the scenario if a server would not behave here as it does when it is deployed.
 fn skip_if_untestable(plan: &SurvivalPlan) -> StepResult {
-    for (server, _) in peers(&plan.roles, &plan.redis) {
+    for (server, _is_sentinel) in peers(&plan.roles, &plan.redis) {
         let workload = plan.set.get(&server.id.workload);
         if let Some((place, reason)) = workload.and_then(Object::obstacle) {
             return Err(Failure::skipped(reason).standing_at([place]));
@@ -276,22 +290,23 @@ fn skip_if_untestable(plan: &SurvivalPlan) -> StepResult {
     Ok(())
 }
 
-async fn await_ready(world: &mut World, limit: Option<Duration>) -> StepResult {
+/// Starts the run if there is none yet. Then waits for the pods, their sidecars and the Service.
+async fn await_ready(world: &mut World, timeout: Option<Duration>) -> StepResult {
     let began = Instant::now();
-    let limit = match limit {
-        Some(limit) => limit,
+    let timeout = match timeout {
+        Some(timeout) => timeout,
         None => world.stage.start_limit()?,
     };
-    let time_left = || limit.saturating_sub(began.elapsed());
+    let time_left = || timeout.saturating_sub(began.elapsed());
 
     let run = if world.engine.run.is_some() {
         world.run().await?
     } else {
-        Box::pin(start(world, Some(limit))).await?
+        Box::pin(start(world, Some(timeout))).await?
     };
-    let settling = run.await_goal(WaitGoal::Ready, Some(time_left())).await?;
-    if !settling.problems.is_empty() {
-        return Err(diagnose::unhealthy_failure(world, &run, &run.readiness(), settling).await);
+    let final_state = run.await_goal(WaitGoal::Ready, Some(time_left())).await?;
+    if !final_state.problems.is_empty() {
+        return Err(diagnose::unhealthy_failure(world, &run, &run.readiness(), final_state).await);
     }
 
     await_sidecars(world, &run).await?;
@@ -303,7 +318,7 @@ async fn ping_service(run: &SurvivalRun, service: &Endpoint) -> StepResult<Look<
     let client = &run.deployment.client;
     let reply = client.command_within(service, &["PING"], Limits::THROUGH_SERVICE).await?;
 
-    // The login may be forbidden to send PING.
+    // The user may be forbidden to send PING. That refusal comes from Redis too.
     let is_from_redis = reply.is_pong() || reply.to_string().contains("NOPERM");
     Ok(if is_from_redis { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
 }
@@ -320,9 +335,9 @@ async fn await_sidecars(world: &mut World, run: &SurvivalRun) -> StepResult {
     for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
         let workload = &run.deployment.server(member)?.role.id.workload;
         if let Some(sidecar) = &member.blocked_sidecar
-            && let Some(left_out) = run.plan.applied.left_out(workload, sidecar)
+            && let Some(not_started) = run.plan.applied.left_out(workload, sidecar)
         {
-            return Err(obstacles::missing_image(left_out, &left_out.container));
+            return Err(obstacles::missing_image(not_started, &not_started.container));
         }
     }
 

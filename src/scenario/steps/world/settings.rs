@@ -1,5 +1,7 @@
-//! Reads a setting of a running Redis or Sentinel: by `CONFIG GET`, else from `INFO`, else from the
-//! manifests.
+//! Reads a setting of a running Redis or Sentinel for the steps of a scenario.
+//!
+//! Redis is asked with `CONFIG GET`. If it refuses that command, the value comes from `INFO`, or
+//! else from the manifests or the defaults of Redis.
 
 use super::{World, runtime::ServerInstance};
 use crate::{
@@ -9,7 +11,8 @@ use crate::{
 };
 use serde_json::Value;
 
-/// Settings that `INFO` shows, with their field. `yes` and `no` are 1 and 0 there.
+/// The settings that `INFO` shows, each with the name of its field there. `INFO` writes `yes` and
+/// `no` as 1 and 0.
 const IN_INFO: [(&str, &str); 7] = [
     ("maxmemory", "maxmemory"),
     ("maxmemory-policy", "maxmemory_policy"),
@@ -49,14 +52,15 @@ impl World {
         instance: &ServerInstance,
         name: &str,
     ) -> StepResult<Option<String>> {
-        let unknown = format!("the value of {name} is unknown");
+        let unknown_message = format!("the value of {name} is unknown");
+        // `undecided_if` turns a violation into an inconclusive result.
         if instance.is_sentinel {
             let value = setting_of_sentinel(self, instance, name).await;
-            return value.map_err(|failure| failure.undecided_if(Some(unknown)));
+            return value.map_err(|failure| failure.undecided_if(Some(unknown_message)));
         }
 
         let reply = self.reply(&instance.endpoint, &["CONFIG", "GET", name]).await;
-        let reply = reply.map_err(|failure| failure.undecided_if(Some(unknown.clone())))?;
+        let reply = reply.map_err(|failure| failure.undecided_if(Some(unknown_message.clone())))?;
         let refusal = match reply.answer {
             Answer::Value(value) => return only_value(&value.to_json(), name),
             Answer::Refused(reason) => reason,
@@ -71,7 +75,9 @@ impl World {
         }
 
         let value = setting_from_manifests(self, &instance.server, name).map_err(|why| {
-            Failure::broken(format!("{unknown}, since CONFIG GET is refused and {why}: {refusal}"))
+            Failure::broken(format!(
+                "{unknown_message}, since CONFIG GET is refused and {why}: {refusal}"
+            ))
         })?;
         self.stage.note(format!("CONFIG GET is refused, so {name} was read from the manifests"));
         Ok(Some(value))
@@ -162,15 +168,16 @@ async fn setting_of_sentinel(
     }
 }
 
-/// Returns a field of one entry of `SENTINEL MASTERS`, in which names and values alternate.
+/// Returns a field of one entry of `SENTINEL MASTERS`. An entry is a list in which names and values
+/// alternate.
 fn field_of_master(master: &Value, name: &str) -> Option<String> {
     let pair = master.as_array()?.chunks_exact(2).find(|pair| pair[0] == name)?;
     pair[1].as_str().map(str::to_owned)
 }
 
 /// Returns the single value in a reply to `CONFIG GET`; `None` if the reply is empty.
-fn only_value(answer: &Value, name: &str) -> StepResult<Option<String>> {
-    match answer.as_array().map(Vec::as_slice) {
+fn only_value(reply: &Value, name: &str) -> StepResult<Option<String>> {
+    match reply.as_array().map(Vec::as_slice) {
         Some([]) => Ok(None),
         Some([_, Value::String(value)]) => Ok(Some(value.clone())),
         _ => Err(Failure::broken(format!(

@@ -1,4 +1,5 @@
-//! Storage in which the steps of a built-in system leave values for later steps, one per type.
+//! Storage in which the steps of a scenario leave values for later steps. It holds one value of
+//! each type, so a group of steps can keep state without a field of its own in the `World`.
 
 use std::{any::Any, cell::OnceCell};
 

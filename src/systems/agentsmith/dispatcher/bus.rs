@@ -1,4 +1,5 @@
-//! Stores the progress of each job in a Redis stream of its own.
+//! Stores the progress of each job in a Redis stream of its own. This is a part of the dispatcher,
+//! the example application of the built-in system `agentsmith`.
 //!
 //! All commands share one connection. If it breaks, the next command connects again.
 
@@ -11,8 +12,8 @@ use tokio::{
     time::{error::Elapsed, timeout},
 };
 
-/// Longer than a healthy Redis needs for these commands. A frozen Redis must not block the
-/// dispatcher.
+/// The timeout for a connection and for each command. It is longer than a healthy Redis needs, and
+/// keeps a frozen Redis from blocking the dispatcher.
 const REDIS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The message bus: the operations on the Redis streams of jobs.
@@ -40,8 +41,8 @@ impl Bus {
     }
 
     /// Returns the Redis key of the job's stream.
-    pub(crate) fn stream_key(&self, job: &str) -> String {
-        format!("{}:{job}", self.settings.stream_prefix)
+    pub(crate) fn stream_key(&self, job_id: &str) -> String {
+        format!("{}:{job_id}", self.settings.stream_prefix)
     }
 
     /// Whether Redis answers a `PING`.
@@ -51,8 +52,8 @@ impl Bus {
 
     /// Creates the job's stream with its first entry, its TTL and its consumer group, in one
     /// transaction.
-    pub(crate) async fn create_stream(&self, job: &str, steps: u32) -> anyhow::Result<()> {
-        let stream = self.stream_key(job);
+    pub(crate) async fn create_stream(&self, job_id: &str, steps: u32) -> anyhow::Result<()> {
+        let stream = self.stream_key(job_id);
         let mut transaction = redis::pipe();
         transaction
             .atomic()
@@ -71,14 +72,14 @@ impl Bus {
 
     /// Reads the job's new entries as a member of the consumer group. They stay pending until the
     /// job ends. Returns whether the stream still exists.
-    pub(crate) async fn read_new_entries(&self, job: &str) -> anyhow::Result<bool> {
+    pub(crate) async fn read_new_entries(&self, job_id: &str) -> anyhow::Result<bool> {
         let mut command = redis::cmd("XREADGROUP");
         command
             .arg("GROUP")
             .arg(&self.settings.group)
             .arg("dispatcher")
             .arg("STREAMS")
-            .arg(self.stream_key(job))
+            .arg(self.stream_key(job_id))
             .arg(">");
 
         match self.query::<redis::Value>(&command).await {
@@ -90,10 +91,15 @@ impl Bus {
 
     /// Adds an entry to the job's stream, and returns whether the stream still exists. A lost
     /// stream is not created again.
-    pub(crate) async fn add_entry(&self, job: &str, kind: &str, step: u32) -> anyhow::Result<bool> {
+    pub(crate) async fn add_entry(
+        &self,
+        job_id: &str,
+        kind: &str,
+        step: u32,
+    ) -> anyhow::Result<bool> {
         let mut command = redis::cmd("XADD");
         command
-            .arg(self.stream_key(job))
+            .arg(self.stream_key(job_id))
             .arg("NOMKSTREAM")
             .arg("*")
             .arg("kind")
@@ -106,13 +112,13 @@ impl Bus {
     }
 
     /// Whether the job's stream exists.
-    pub(crate) async fn has_stream(&self, job: &str) -> anyhow::Result<bool> {
-        self.query(redis::cmd("EXISTS").arg(self.stream_key(job))).await
+    pub(crate) async fn has_stream(&self, job_id: &str) -> anyhow::Result<bool> {
+        self.query(redis::cmd("EXISTS").arg(self.stream_key(job_id))).await
     }
 
     /// Deletes the job's stream.
-    pub(crate) async fn delete_stream(&self, job: &str) -> anyhow::Result<()> {
-        self.query(redis::cmd("DEL").arg(self.stream_key(job))).await
+    pub(crate) async fn delete_stream(&self, job_id: &str) -> anyhow::Result<()> {
+        self.query(redis::cmd("DEL").arg(self.stream_key(job_id))).await
     }
 
     async fn query<T: FromRedisValue>(&self, command: &Cmd) -> anyhow::Result<T> {

@@ -1,4 +1,5 @@
-//! Waits for jobs that other programs push onto a Redis list.
+//! Waits for jobs that other programs push onto a Redis list. This is a part of the dispatcher, the
+//! example application of the built-in system `agentsmith`.
 
 use super::{jobs::Jobs, settings::DispatcherSettings};
 use crate::plan::example_server::{error_with_causes, ticker};
@@ -11,8 +12,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a short job for each entry of the list `inbox`.
 ///
-/// Retries until the first connection succeeds. After a later error, it connects again only if
-/// `LISTEN_AGAIN` is true.
+/// Retries until the first connection succeeds. After a later error, it connects again only if the
+/// environment variable `LISTEN_AGAIN` is true.
 pub(super) async fn listen(jobs: Arc<Jobs>, settings: DispatcherSettings) {
     let mut tick = ticker(RETRY_INTERVAL);
     let mut has_listened = false;
@@ -42,7 +43,8 @@ async fn take_jobs(
             .query_async(&mut connection)
             .await?;
         if entry != redis::Value::Nil {
-            jobs.submit(1, Duration::ZERO).await?;
+            let steps = 1;
+            jobs.submit(steps, Duration::ZERO).await?;
         }
     }
 }

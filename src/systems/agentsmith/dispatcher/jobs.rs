@@ -1,4 +1,5 @@
-//! Runs the dispatcher's jobs and tracks the state of each.
+//! Runs the jobs of the dispatcher, the example application of the built-in system `agentsmith`,
+//! and tracks the state of each.
 //!
 //! A job does no real work: it adds one entry to its Redis stream for each step, and deletes the
 //! stream at the end. If the stream disappears before that, the job is lost.
@@ -52,6 +53,7 @@ pub(crate) struct DispatchedJob {
 /// All jobs that were submitted since the dispatcher started.
 #[derive(Debug)]
 pub(crate) struct Jobs {
+    /// The operations on the jobs' streams in Redis.
     pub(crate) bus: Bus,
     next_number: AtomicU64,
     by_id: Mutex<BTreeMap<String, DispatchedJob>>,
@@ -118,6 +120,7 @@ impl Jobs {
     async fn run(self: Arc<Self>, id: String, steps: u32, duration: Duration) {
         let step_duration = (duration / steps).max(Duration::from_millis(1));
         let mut tick = ticker(step_duration);
+        // The first tick comes at once.
         tick.tick().await;
         if !self.retry_until_answered(&id, || self.bus.read_new_entries(&id)).await {
             return;
@@ -134,6 +137,7 @@ impl Jobs {
         // The state changes before the stream is deleted. Otherwise the periodic check of the
         // streams would report a finished job as lost.
         self.set_state(&id, JobState::Ending);
+        // `true` lets the job go on to its end, although the stream is gone now.
         let delete_stream = || async { self.bus.delete_stream(&id).await.map(|()| true) };
         if self.retry_until_answered(&id, delete_stream).await {
             self.set_state(&id, JobState::Done);

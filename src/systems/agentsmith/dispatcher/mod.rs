@@ -3,6 +3,9 @@
 //! It accepts jobs over HTTP, runs them over Redis streams, and reports a job as lost if Redis
 //! loses its stream. Three settings make it faulty on purpose: `RECONNECT=false`,
 //! `LISTEN_AGAIN=false` and `STREAM_TTL_SECONDS=0`.
+//!
+//! `agentsmith` is an example deployment that ships with this tool. Its scenarios start this
+//! program in the place of the dispatcher's image.
 
 mod bus;
 mod inbox;

@@ -1,4 +1,5 @@
-//! Reads the dispatcher's settings from environment variables.
+//! Reads the settings of the dispatcher, the example application of the built-in system
+//! `agentsmith`, from environment variables.
 
 use crate::plan::example_server::env_or_default;
 use anyhow::{Context as _, bail};
@@ -14,9 +15,11 @@ pub(crate) struct DispatcherSettings {
     pub(crate) group: String,
     /// `STREAM_TTL_SECONDS`. `None` if it is 0: streams then never expire.
     pub(crate) time_to_live: Option<Duration>,
-    /// `RECONNECT`: whether the bus connects again after its connection has broken.
+    /// `RECONNECT`: whether the connection for the jobs' streams is opened again after it has
+    /// broken.
     pub(crate) reconnect: bool,
-    /// `LISTEN_AGAIN`: whether the inbox waits for jobs again after its connection has broken.
+    /// `LISTEN_AGAIN`: whether the dispatcher waits for jobs on the Redis list `inbox` again after
+    /// that connection has broken.
     pub(crate) listen_again: bool,
     /// `HTTP_PORT`: the port of the HTTP API.
     pub(crate) http_port: u16,

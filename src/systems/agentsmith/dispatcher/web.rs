@@ -1,4 +1,5 @@
-//! The dispatcher's HTTP interface.
+//! The HTTP interface of the dispatcher, the example application of the built-in system
+//! `agentsmith`. Steps submit jobs through it and ask for their state.
 
 use super::jobs::{DispatchedJob, Jobs};
 use crate::plan::example_server::error_with_causes;

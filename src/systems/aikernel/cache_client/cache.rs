@@ -1,7 +1,10 @@
 //! Reads items from Redis. On a miss, loads the item from the catalogue and stores it in Redis.
 //!
-//! Nothing is cached in memory. The system's document describes only one cache, and a second one
-//! would need its own invalidation.
+//! This is a part of the example application of the built-in system `aikernel`. The catalogue is
+//! its data source, which it generates in place of a database.
+//!
+//! Nothing is cached in memory. The design document of `aikernel` describes only one cache, and a
+//! second one would need its own invalidation.
 
 use super::{
     catalogue::CatalogueItem,
@@ -55,7 +58,8 @@ impl Cache {
     /// Returns the text of an item. This succeeds even if Redis is unavailable.
     pub(crate) async fn get(&self, item: CatalogueItem) -> CacheAnswer {
         let cached = self.look_up(item).await;
-        self.statistics.count(item.kind, cached.is_some());
+        let is_hit = cached.is_some();
+        self.statistics.count(item.kind, is_hit);
         if let Some(text) = cached {
             return CacheAnswer { text, from_cache: true };
         }
@@ -66,7 +70,8 @@ impl Cache {
         CacheAnswer { text, from_cache: false }
     }
 
-    /// Whether items are currently read from Redis.
+    /// Whether items are currently read from Redis. That needs a connection, and one that is old
+    /// enough for other clients to have deleted the outdated items.
     pub(crate) fn is_used(&self) -> bool {
         self.master.connected_for().is_some_and(|age| self.invalidations.are_settled(age))
     }

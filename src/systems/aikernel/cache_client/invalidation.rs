@@ -1,4 +1,5 @@
-//! Deletes the cached text of changed items from Redis.
+//! Deletes the cached text of changed items from Redis. This is a part of the example application
+//! of the built-in system `aikernel`, whose pods are the clients of one shared cache.
 //!
 //! A single deletion can be undone by a race with another client or by a failover. So each deletion
 //! is repeated until neither can happen any more.
@@ -16,7 +17,7 @@ use tokio::sync::Notify;
 const REPEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// A deletion is final if Redis acknowledges it at least this long after the change.
 ///
-/// An earlier one can be undone in two ways. Another client may have loaded the old text just
+/// An earlier deletion can be undone in two ways. Another client may have loaded the old text just
 /// before the change and cache it just after. Or the master may fail before its replicas have
 /// received the deletion.
 const FINAL_AFTER: Duration = Duration::from_secs(1);
@@ -76,7 +77,7 @@ impl Invalidations {
         }
     }
 
-    /// Removes the keys from the queue whose deletion at `sent_at` was final.
+    /// Removes each of the `deleted` keys from the queue if its deletion at `sent_at` was final.
     fn remove_final(&self, deleted: &BTreeMap<String, Instant>, sent_at: Instant) {
         let mut pending = self.lock_pending();
         for (key, changed_at) in deleted {

@@ -1,4 +1,5 @@
-//! Keeps a connection to the Redis master.
+//! Keeps a connection to the Redis master for the cache client, the example application of the
+//! built-in system `aikernel`.
 //!
 //! The master is found by trying all servers of the connection string at once. If a command fails
 //! or times out, the connection is dropped, and a background task connects again.
@@ -20,8 +21,8 @@ use tokio::{task::JoinSet, time::timeout};
 
 /// The time between two attempts to connect.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Deleting this key is a harmless write. Replicas refuse it, and so do masters that currently
-/// accept no writes.
+/// Deleting this key is a harmless write, which tests whether a server is the master. Replicas
+/// refuse it, and so do masters that currently accept no writes.
 const UNUSED_KEY: &str = "nobody:has:this:key";
 
 /// The error of a command while Redis cannot be used. The reason is logged once, not returned to
@@ -45,7 +46,7 @@ struct MasterState {
 #[derive(Clone)]
 struct LiveConnection {
     connection: MultiplexedConnection,
-    /// Also tells one connection from the next.
+    /// When the connection was opened. This also distinguishes it from the next connection.
     opened_at: Instant,
 }
 
@@ -63,7 +64,8 @@ pub(crate) struct ConnectionAttempts {
 }
 
 impl MasterConnection {
-    /// Does not connect. Run [`Self::stay_connected`] for that.
+    /// Creates the shared connection in the disconnected state. [`Self::stay_connected`] connects
+    /// it.
     pub(crate) fn new(servers: Servers) -> Self {
         Self { servers: Arc::new(servers), state: Mutex::default() }
     }
@@ -90,15 +92,18 @@ impl MasterConnection {
         &self,
         command: &Cmd,
     ) -> Result<T, RedisUnavailable> {
-        let Some(mut used) = self.state().live.clone() else { return Err(RedisUnavailable) };
-        let error = match command.query_async(&mut used.connection).await {
+        let Some(mut used_connection) = self.state().live.clone() else {
+            return Err(RedisUnavailable);
+        };
+        let error = match command.query_async(&mut used_connection.connection).await {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
 
         // Several commands may fail on the same connection, and it may have been replaced already.
         let mut state = self.state();
-        let is_current = state.live.as_ref().is_some_and(|live| live.opened_at == used.opened_at);
+        let is_current =
+            state.live.as_ref().is_some_and(|live| live.opened_at == used_connection.opened_at);
         if is_current {
             state.live = None;
             eprintln!("{}", json!({ "redis": "lost", "reason": error.to_string() }));
@@ -173,13 +178,15 @@ async fn try_server(
     host: &str,
     port: u16,
 ) -> anyhow::Result<MultiplexedConnection> {
-    let limit = Duration::from_millis(servers.connect_timeout);
+    let connect_timeout = Duration::from_millis(servers.connect_timeout);
     let result = match &servers.service_name {
-        Some(name) => timeout(limit, connect_via_sentinel(servers, host, port, name)).await,
-        None => timeout(limit, connect_if_writable(servers, host, port)).await,
+        Some(master_name) => {
+            timeout(connect_timeout, connect_via_sentinel(servers, host, port, master_name)).await
+        }
+        None => timeout(connect_timeout, connect_if_writable(servers, host, port)).await,
     };
     result
-        .unwrap_or_else(|_| Err(anyhow!("no connection within {limit:?}")))
+        .unwrap_or_else(|_| Err(anyhow!("no connection within {connect_timeout:?}")))
         .with_context(|| format!("{host}:{port}"))
 }
 

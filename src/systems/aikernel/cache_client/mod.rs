@@ -1,10 +1,12 @@
 //! An example server that stands in for the services that use AIKernel's cache.
 //!
-//! It answers requests from Redis, and from a generated catalogue on a cache miss.
+//! `aikernel` is an example deployment that ships with this tool, and its scenarios start this
+//! program in the place of the services' image. The server answers requests from Redis, and from a
+//! generated catalogue of items on a cache miss.
 //!
-//! It reads the `appsettings.json` that the system's document defines. A value there that differs
-//! from the document makes it misbehave as any real client would. One setting of its own makes it
-//! faulty on purpose: `INVALIDATION=never`.
+//! It reads the `appsettings.json` that the design document of `aikernel` defines. A value there
+//! that differs from the document makes it misbehave as any real client would. One setting of its
+//! own makes it faulty on purpose: `INVALIDATION=never`.
 
 mod cache;
 mod catalogue;

@@ -1,6 +1,7 @@
 //! Reads the settings of the cache client from `appsettings.json` and environment variables.
 //!
-//! The system's document defines the layout of that file.
+//! The cache client is the example application of the built-in system `aikernel`, whose design
+//! document defines the layout of that file.
 
 use super::{catalogue::ItemKind, connection_string::Servers};
 use crate::plan::example_server::env_or_default;

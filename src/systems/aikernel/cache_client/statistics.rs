@@ -1,7 +1,8 @@
-//! Counts cache hits and misses, and renders them as Prometheus metrics.
+//! Counts cache hits and misses, and renders them as Prometheus metrics. This is a part of the
+//! example application of the built-in system `aikernel`.
 //!
 //! The metrics do not show the live counters. They show a copy that is published every
-//! `PublishIntervalSeconds`.
+//! `PublishIntervalSeconds`, a setting in `appsettings.json`.
 
 use super::{
     catalogue::{ItemKind, since_epoch},
@@ -17,8 +18,9 @@ use std::{
 };
 use tokio::time::interval;
 
-/// The positions of the two counters that each kind of item has.
+/// The index of the hits among the two counters that each kind of item has.
 const HITS: usize = 0;
+/// The index of the misses among those two counters.
 const MISSES: usize = 1;
 
 /// Indexed by the kind of item, and then by [`HITS`] or [`MISSES`].

@@ -1,4 +1,5 @@
-//! Measures how soon this client sees changes to cached items.
+//! Measures how soon this client sees changes to cached items. A client is one pod of the example
+//! application of the built-in system `aikernel`, and the catalogue is its data source.
 //!
 //! A few items of the catalogue change all the time. Each of them is owned by one client, which
 //! invalidates it after every change. All clients keep reading all of them, and record when they
@@ -42,14 +43,15 @@ struct ChangeObservations {
 struct VersionChange {
     item: CatalogueItem,
     version: u128,
-    /// The time from the change to the first up-to-date answer that no outdated one has followed.
-    /// `None` until there is such an answer.
+    /// The time from the change to the first up-to-date answer. An outdated answer after that
+    /// resets it to `None`, which is also its value before the first up-to-date answer.
     seen_after: Option<Duration>,
 }
 
+/// A changing item, as one of the two background tasks tracks it.
 struct WatchedItem {
     item: CatalogueItem,
-    /// The newest version that the task has handled.
+    /// The newest version that this task has handled.
     known_version: u128,
 }
 
@@ -152,6 +154,7 @@ pub(crate) async fn read_changing_items(cache: Arc<Cache>, watch: Arc<ChangeWatc
             let answer = cache.get(item).await;
             let answered_at = since_epoch();
 
+            // Record each change since the previous read of this item.
             let mut observations = watch.lock();
             let current_version = item.version(answered_at);
             for version in watched.known_version + 1..=current_version {

@@ -1,7 +1,8 @@
-//! The HTTP API of the cache client.
+//! The HTTP API of the cache client, the example application of the built-in system `aikernel`.
 //!
 //! `/things` stands for the endpoints of a real service, and `/metrics` is for Prometheus. The
-//! steps use `/redis`, `/workload` and `/watch` to inspect the client and to put it under load.
+//! steps of a scenario use `/redis`, `/workload` and `/watch` to inspect the client and to put it
+//! under load. In a path, `{number}/{of}` is the index of this client and the number of clients.
 
 use super::{
     cache::{Cache, CacheAnswer},
@@ -38,7 +39,8 @@ struct RedisReport {
 
 pub(crate) fn routes(cache: Arc<Cache>) -> Router {
     Router::new()
-        // The client is healthy even without Redis: it then answers from the catalogue.
+        // The client is healthy even without Redis: it then answers from the catalogue, its data
+        // source.
         .route("/healthz", get(async || "alive"))
         .route("/metrics", get(get_metrics))
         .route("/redis", get(get_redis_report))
@@ -103,6 +105,7 @@ async fn run_read_workload(
     Ok(Json(workload::request_resources(&state.cache, share).await))
 }
 
+/// Starts the background tasks that measure how soon this client sees changes to cached items.
 async fn start_watch(
     State(state): State<WebState>,
     Path((index, count)): Path<(u64, u64)>,

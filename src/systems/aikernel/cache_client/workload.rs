@@ -1,7 +1,8 @@
 //! Generates the load under which the hit rate of the cache is measured.
 //!
-//! The clients first fill the cache, and then request resources, some far more often than others.
-//! The constants below were chosen before anything was measured.
+//! The clients are the pods of the example application of the built-in system `aikernel`. They
+//! first fill the cache, and then request resources, a kind of cached item, some far more often
+//! than others. The constants below were chosen before anything was measured.
 
 use super::{
     cache::Cache,
@@ -62,13 +63,17 @@ struct TaskCounts {
 /// a long time.
 pub(crate) async fn fill(cache: &Arc<Cache>, share: WorkShare) -> WorkloadTally {
     let ids = Arc::new(Popularity::new().by_last_use());
-    run_tasks(|task| write_resources(Arc::clone(cache), Arc::clone(&ids), share, task)).await
+    run_tasks(|task_index| write_resources(Arc::clone(cache), Arc::clone(&ids), share, task_index))
+        .await
 }
 
 /// Makes this client's share of the requests, choosing resources by their popularity.
 pub(crate) async fn request_resources(cache: &Arc<Cache>, share: WorkShare) -> WorkloadTally {
     let popularity = Arc::new(Popularity::new());
-    run_tasks(|task| read_resources(Arc::clone(cache), Arc::clone(&popularity), share, task)).await
+    run_tasks(|task_index| {
+        read_resources(Arc::clone(cache), Arc::clone(&popularity), share, task_index)
+    })
+    .await
 }
 
 /// Runs this client's tasks concurrently and adds up their counts. `new_task` is given the index of
@@ -97,13 +102,14 @@ async fn write_resources(
     cache: Arc<Cache>,
     ids: Arc<Vec<u64>>,
     share: WorkShare,
-    task: u64,
+    task_index: u64,
 ) -> TaskCounts {
     let stride = usize::try_from(share.client_count * TASKS_PER_CLIENT).unwrap_or(usize::MAX);
-    let first = usize::try_from(share.client_index * TASKS_PER_CLIENT + task).unwrap_or(usize::MAX);
+    let first_position =
+        usize::try_from(share.client_index * TASKS_PER_CLIENT + task_index).unwrap_or(usize::MAX);
 
     let mut counts = TaskCounts::default();
-    for &id in ids.iter().skip(first).step_by(stride) {
+    for &id in ids.iter().skip(first_position).step_by(stride) {
         let item = CatalogueItem { kind: ItemKind::Resource, id };
         let text = item.load();
         match cache.store(item, &text).await {
@@ -119,10 +125,10 @@ async fn read_resources(
     cache: Arc<Cache>,
     popularity: Arc<Popularity>,
     share: WorkShare,
-    task: u64,
+    task_index: u64,
 ) -> TaskCounts {
     let mut tick = interval(REQUEST_INTERVAL);
-    let mut random = pseudo_random(SEED + share.client_index * TASKS_PER_CLIENT + task);
+    let mut random = pseudo_random(SEED + share.client_index * TASKS_PER_CLIENT + task_index);
     let request_count = REQUESTS / share.client_count / TASKS_PER_CLIENT;
 
     let mut counts = TaskCounts::default();
@@ -182,6 +188,7 @@ impl Popularity {
     fn idle_time(&self, id: usize) -> f64 {
         let weight_before = if id == 0 { 0.0 } else { self.cumulative_weights[id - 1] };
         let weight = self.cumulative_weights[id] - weight_before;
+        // For a uniform `random`, `-ln(random) / weight` is exponential with the rate `weight`.
         let random = to_fraction(pseudo_random(SEED ^ !(id as u64)));
         -random.ln() / weight
     }

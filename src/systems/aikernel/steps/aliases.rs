@@ -1,4 +1,5 @@
-//! Aliases of the general steps that write keys, using the key prefix of the cache.
+//! Steps of the built-in system `aikernel` that are aliases of the general steps that write keys.
+//! They use the key prefix of its cache.
 
 use crate::{
     scenario::steps::{StepResult, World, data},
@@ -6,6 +7,7 @@ use crate::{
 };
 use cucumber::given;
 
+/// String values in database 0, under keys that begin with `aikernel_`.
 const CACHE_KEYS: run::ClientData =
     run::ClientData { kind: WorkloadKind::Strings, keys: &[(0, "aikernel_")] };
 

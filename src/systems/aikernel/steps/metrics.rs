@@ -1,4 +1,5 @@
-//! A step that checks the Redis exporters for the metrics that the system's document lists.
+//! A step of the built-in system `aikernel`. It checks that the Prometheus exporters of Redis serve
+//! the metrics that the system's design document lists.
 
 use crate::scenario::steps::{
     Failure, Premise, StepResult, World, monitoring::scrape_exporters, phrase::table_rows,
@@ -11,6 +12,7 @@ use cucumber::{gherkin, then};
 async fn each_exporter_serves(world: &mut World, step: &gherkin::Step, port: u16) -> StepResult {
     let table = table_rows(step)?;
     let names: Vec<&String> = table.iter().skip(1).flatten().collect();
+    // With an empty table, a pass would prove nothing.
     world.require_premise(Premise::AtLeastOne("metric"), !names.is_empty());
 
     let exporters = world.stage.exporters()?;

@@ -1,4 +1,5 @@
-//! Steps about the rewrite of the append-only file.
+//! Steps of the built-in system `aikernel` that make the append-only file grow, and check that
+//! Redis rewrites it.
 
 use crate::{
     scenario::steps::{Premise, StepResult, World, data, redis::await_info},
@@ -12,6 +13,9 @@ const KEY_COUNT: u64 = 1000;
 const WRITES_PER_KEY: u64 = 10;
 const VALUE_BYTES: usize = 14_000;
 
+/// The Redis database of the cache.
+const DATABASE: u64 = 0;
+
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Whether an earlier step has made the append-only file grow.
@@ -22,10 +26,11 @@ struct AofHasGrown(bool);
 #[when("the same keys are overwritten again and again")]
 async fn the_same_keys_are_overwritten(world: &mut World) -> StepResult {
     for _ in 0..WRITES_PER_KEY {
-        data::load(world, 0, Load::set("aikernel_{}", 0..KEY_COUNT, VALUE_BYTES), KEY_COUNT)
-            .await?;
+        // One `SET` for each key. Redis must acknowledge all of them.
+        let writes = Load::set("aikernel_{}", 0..KEY_COUNT, VALUE_BYTES);
+        data::load(world, DATABASE, writes, KEY_COUNT).await?;
     }
-    world.state.get_mut::<AofHasGrown>().0 = true;
+    *world.state.get_mut::<AofHasGrown>() = AofHasGrown(true);
     Ok(())
 }
 
@@ -33,7 +38,8 @@ async fn the_same_keys_are_overwritten(world: &mut World) -> StepResult {
 /// less. Fix with `auto-aof-rewrite-percentage 0`: Set `auto-aof-rewrite-percentage 100`.
 #[then("the append-only file is rewritten and shrinks")]
 async fn the_file_is_rewritten(world: &mut World) -> StepResult {
-    let has_grown = world.state.get::<AofHasGrown>().0;
+    // If the file never grew, a pass would prove nothing.
+    let &AofHasGrown(has_grown) = world.state.get::<AofHasGrown>();
     world.require_premise(Premise::AtLeastOne("overwritten key"), has_grown);
 
     // The first rewrite begins at 64 MB. Writes that arrive during it may stay in the file, because

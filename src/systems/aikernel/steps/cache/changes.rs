@@ -1,5 +1,6 @@
 //! Steps that check how soon every client sees a change that one of them has made.
 //!
+//! A client is a pod of the built-in system `aikernel` that uses Redis as its cache.
 //! The clients change and read items in the background and measure the delays themselves. These
 //! steps start that work and evaluate the clients' reports.
 
@@ -28,7 +29,8 @@ struct WatchReport {
 }
 
 impl WatchReport {
-    /// Whether the report shows that the cache served no outdated value `limit` after a change.
+    /// Whether the report shows that the cache served no outdated value once `limit` had passed
+    /// since a change.
     fn is_fresh_after(&self, limit: Duration) -> bool {
         self.stale_ms.is_some_and(|stale_ms| Duration::from_millis(stale_ms) < limit)
     }
@@ -56,18 +58,21 @@ async fn cached_items_keep_changing(world: &mut World) -> StepResult {
 #[then("every client reads from the cache again")]
 async fn every_client_reads_again(world: &mut World) -> StepResult {
     let clients = cache_clients(world).await?;
-    let before = fetch_reports(&clients).await?;
+    let reports_before = fetch_reports(&clients).await?;
     let containers = world.stage.cache_client_containers()?;
 
     let result = Until::within(world.stage.default_timeout())
         .every(Duration::from_millis(100))
-        .met("every client to have an answer from the cache", || poll_hits(&clients, &before))
+        .met("every client to have an answer from the cache", || {
+            poll_hits(&clients, &reports_before)
+        })
         .await;
     if let Err(mut failure) = result {
-        let now = fetch_reports(&clients).await.unwrap_or_default();
-        if let Some(client) = first_without_new_hit(&clients, &before, &now) {
+        let reports_now = fetch_reports(&clients).await.unwrap_or_default();
+        if let Some(client) = first_without_new_hit(&clients, &reports_before, &reports_now) {
             let title = format!("the client {client} no longer gets answers from the cache");
-            failure = failure.titled_if_violated(&title).standing_at(client.address.clone());
+            let place_of_redis_address = client.address.clone();
+            failure = failure.titled_if_violated(&title).standing_at(place_of_redis_address);
         }
         return Err(failure.standing_at(containers.into_iter().map(|container| container.place)));
     }
@@ -160,7 +165,7 @@ fn check_cache_was_used(clients: &[CacheClientPod], reports: &[WatchReport]) -> 
     Failure::all(failures)
 }
 
-/// `sorted` must not be empty.
+/// Returns the value at this percentile. `sorted` must be in ascending order, and not empty.
 fn percentile(sorted: &[u64], percent: usize) -> u64 {
     sorted[(sorted.len() - 1) * percent / 100]
 }

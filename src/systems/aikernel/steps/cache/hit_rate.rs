@@ -1,4 +1,8 @@
 //! Steps that measure the hit rate while clients request more items than the cache can hold.
+//!
+//! A client is a pod of the built-in system `aikernel` that uses Redis as its cache. A workload is
+//! a series of writes or reads that the clients share, and that a step starts through their HTTP
+//! API.
 
 use super::{CacheClientPod, ClientActivity, ClientConnectionStatus, cache_clients};
 use crate::{
@@ -10,7 +14,8 @@ use futures::future::try_join_all;
 use serde::Deserialize;
 use std::time::Duration;
 
-/// A client needs seconds for its share of a workload, and far longer on a loaded machine.
+/// The timeouts for a request that runs a workload. A client needs seconds for its share, and far
+/// longer on a loaded machine.
 const WORKLOAD_LIMITS: Limits = Limits { connect_ms: 5000, answer_ms: 120_000 };
 
 /// The result of a workload, for one client or for all together.
@@ -53,6 +58,7 @@ async fn run_workload(clients: &[CacheClientPod], path: &str) -> StepResult<Work
     Ok(total)
 }
 
+/// Makes one client run its share of a workload, and returns its report.
 async fn run_share(client: &CacheClientPod, path: String) -> StepResult<WorkloadReport> {
     client.request_json("POST", &path, WORKLOAD_LIMITS).await?.map_err(Failure::violated)
 }
@@ -66,11 +72,12 @@ async fn connection_statuses(
 /// Lets the clients write every item once. Fails if Redis refuses any write.
 async fn fill_cache(world: &mut World, clients: &[CacheClientPod]) -> StepResult {
     let report = run_workload(clients, "/workload/fill").await?;
-    if report.not == 0 {
+    let failed_writes = report.not;
+    if failed_writes == 0 {
         return Ok(());
     }
 
-    let problem = format!("Redis did not take {} of {} writes", report.not, report.resources);
+    let problem = format!("Redis did not take {failed_writes} of {} writes", report.resources);
     if world.setting("maxmemory-policy").await? != "noeviction" {
         return Err(Failure::broken(problem));
     }
@@ -88,7 +95,8 @@ async fn clients_ask_for_more(world: &mut World) -> StepResult {
     let clients = cache_clients(world).await?;
     fill_cache(world, &clients).await?;
 
-    let endpoint = world.endpoint(0).await?;
+    let database = 0;
+    let endpoint = world.endpoint(database).await?;
     let evicted_before = info_number(world, &endpoint, "evicted_keys").await?;
     let statuses_before = connection_statuses(&clients).await?;
     let report = run_workload(&clients, "/workload/ask").await?;
@@ -117,7 +125,8 @@ async fn the_hit_rate_is_at_least(world: &mut World, min_percent: u32) -> StepRe
         return Err(Failure::broken("no earlier step let clients ask for anything"));
     };
     let hits = report.done;
-    let requests = hits + report.not;
+    let misses = report.not;
+    let requests = hits + misses;
     if requests == 0 {
         return Err(Failure::broken("clients asked for nothing"));
     }

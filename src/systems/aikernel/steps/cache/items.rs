@@ -1,4 +1,7 @@
 //! Steps that check how clients store items in Redis: their keys, their TTLs and their compression.
+//!
+//! A client is a pod of the built-in system `aikernel` that uses Redis as its cache. "The document"
+//! is the design document of that system, which defines the clients' settings.
 
 use super::{CacheClientPod, ClientActivity, ItemResponse, cache_clients};
 use crate::{
@@ -47,9 +50,11 @@ const KINDS: [DocumentedKind; 5] = [
     },
 ];
 
-/// These items include short and long texts. Two of them lie on either side of the document's
-/// threshold for compression.
+/// How many items of each kind a step requests. They include short and long texts, and two of them
+/// lie on either side of the document's threshold for compression.
 const ITEMS_PER_KIND: usize = 8;
+/// The Redis database of the cache.
+const DATABASE: u64 = 0;
 /// The first bytes of all gzip data.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// The reply to `PTTL` for a key that does not exist.
@@ -72,6 +77,8 @@ struct CachedItem {
     response: ItemResponse,
 }
 
+/// Returns the items that an earlier step made the clients cache, and fails if there was no such
+/// step.
 fn cached_earlier(world: &World) -> StepResult<&CachedItems> {
     let cached = world.state.get::<ClientActivity>().cached_items.as_ref();
     cached.ok_or_else(|| Failure::broken("no earlier step let clients cache anything"))
@@ -101,7 +108,7 @@ async fn clients_have_asked(world: &mut World) -> StepResult {
 /// Lists the keys in database 0. Each must have this prefix.
 #[then(expr = "every key in Redis begins with {string}")]
 async fn every_key_begins_with(world: &mut World, prefix: String) -> StepResult {
-    let keys = world.keys(0, "*").await?;
+    let keys = world.keys(DATABASE, "*").await?;
     let item_count = cached_earlier(world)?.items.len();
     if keys.len() < item_count {
         return Err(Failure::violated(format!(
@@ -150,7 +157,7 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
 }
 
 /// Returns a failure for the first cached item of this kind that was not given `ttl_seconds` to
-/// live. One item stands for the whole kind.
+/// live. The other items of the kind are then not reported.
 async fn find_wrong_ttl(
     world: &mut World,
     kind: &DocumentedKind,
@@ -166,7 +173,8 @@ async fn find_wrong_ttl(
         .collect();
 
     for key in keys {
-        let left_ms = world.in_database(0, &["PTTL", &key]).await?.as_i64().unwrap_or(TTL_NO_KEY);
+        let reply = world.in_database(DATABASE, &["PTTL", &key]).await?;
+        let left_ms = reply.as_i64().unwrap_or(TTL_NO_KEY);
         let elapsed = began.elapsed();
         if fits_ttl(left_ms, Duration::from_secs(ttl_seconds), elapsed) {
             continue;
@@ -198,7 +206,7 @@ fn fits_ttl(left_ms: i64, ttl: Duration, elapsed: Duration) -> bool {
     expr = "values of up to {int} bytes are stored as plain text, and longer ones are compressed"
 )]
 async fn texts_can_be_read(world: &mut World, threshold: usize) -> StepResult {
-    let endpoint = world.endpoint(0).await?;
+    let endpoint = world.endpoint(DATABASE).await?;
     let redis_client = world.client().await?;
     let clients = cache_clients(world).await?;
     let items = cached_earlier(world)?.items.clone();
@@ -272,7 +280,8 @@ fn check_stored_form(
         .fixed_by(fix))
 }
 
-/// Checks that the client after the one that cached the item gets the same text from the cache.
+/// Checks that another client than the one that cached the item gets the same text from the cache.
+/// It asks the next client in the list.
 async fn check_other_client_reads(item: &CachedItem, clients: &[CacheClientPod]) -> StepResult {
     let other = &clients[(item.id + 1) % clients.len()];
     let response = other.get_item(item.kind, item.id).await?;
