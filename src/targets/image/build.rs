@@ -21,9 +21,11 @@ const TOOLS: &str = "awk base64 basename cat chgrp chmod chown cmp cp cut date d
                      seq sh sha1sum sha256sum sleep sort stat sync tail tar tee test timeout \
                      touch tr true uname uniq wc which xargs";
 
-/// Builds the image and stores it in Docker as `name`. It serves as both node and client image.
+/// Builds the image and stores it in Docker as `name`. It serves two purposes: `--target docker`
+/// runs in it (the node image), and so does the pod of the test client (the client image).
 pub(in crate::targets) async fn build(name: &str) -> anyhow::Result<()> {
-    let node_image = Programs::new(BuiltIns::default(), &Default::default()).image(NODE_IMAGE);
+    let no_configured_programs = Default::default();
+    let node_image = Programs::new(BuiltIns::default(), &no_configured_programs).image(NODE_IMAGE);
     match node_image {
         Ok(image) if cfg!(target_os = "linux") => build_from_local_programs(name, image).await,
         _ => build_from_source(name).await,
@@ -54,15 +56,15 @@ async fn build_from_local_programs(name: &str, mut image: Image) -> anyhow::Resu
     let busybox = add_tools(&mut image);
 
     let folder = tempfile::tempdir()?;
-    let file = folder.path().join("image.tar");
+    let archive_path = folder.path().join("image.tar");
     let reference = name.to_owned();
-    let destination = file.clone();
+    let destination = archive_path.clone();
     tokio::task::spawn_blocking(move || {
         archive::write(&image, &reference, busybox.as_deref(), &destination)
     })
     .await??;
 
-    run_docker(&["load", "--quiet", "--input"], file.as_os_str()).await
+    run_docker(&["load", "--quiet", "--input"], archive_path.as_os_str()).await
 }
 
 /// Returns the path of the BusyBox that will provide the image's shell and tools. If this machine

@@ -1,5 +1,8 @@
-//! Support for running the images that `docker compose build` has left in Docker. This module
-//! builds nothing itself.
+//! Supports running the images that `docker compose build` has left in Docker. This module builds
+//! nothing itself.
+//!
+//! A Compose service runs as a Kubernetes workload here. If that workload has to be changed, the
+//! change is reported as an [`Assumption`]: a difference between the run and production.
 
 use super::{Programs, WITHOUT_REGISTRY_VARIABLE, is_without_registries, skeleton::below_root};
 use crate::{
@@ -9,7 +12,7 @@ use crate::{
 use serde_json::Value;
 use std::{fs, path::Path};
 
-/// The JSON pointer to the container in the workload of a Compose service.
+/// The JSON pointer to the container in the workload that a Compose service is converted to.
 const CONTAINER: &str = "/spec/template/spec/containers/0";
 
 /// Returns the message for a built image that is not available, including what to do about it.
@@ -33,8 +36,8 @@ impl Programs {
     /// `outgoing`, the JSON that is applied for `service`. Returns the assumption to report, or
     /// `None` if no mount was removed.
     ///
-    /// Docker bind-mounts the whole source tree, and fills a new volume from the image. Here the
-    /// bind mount would be incomplete and the volume empty.
+    /// Docker bind-mounts the whole source tree, and fills a new volume from the image. In a test
+    /// run, the bind mount would be incomplete and the volume empty.
     pub(in crate::targets) fn uncover_image_files(
         &self,
         service: &Object,
@@ -46,8 +49,9 @@ impl Programs {
         }
 
         let image_name = text(&service.json, &format!("{CONTAINER}/image"));
-        let image = self.image(image_name).ok()?.unpacked?;
-        folders.retain(|folder| has_files(&image.tree().join(below_root(Path::new(folder)))));
+        let unpacked_image = self.image(image_name).ok()?.unpacked?;
+        folders
+            .retain(|folder| has_files(&unpacked_image.tree().join(below_root(Path::new(folder)))));
         if folders.is_empty() {
             return None;
         }
@@ -61,6 +65,7 @@ impl Programs {
             service.subject()
         );
         let subject = format!("with the image's own {folders}");
+        // With `Helps`, a pass counts, and the report says that it may depend on this change.
         let assumption =
             Assumption::new(AssumptionKind::Caveat, VerdictEffect::Helps, subject, reason);
         Some(assumption.about(VerdictTopic::Applications))

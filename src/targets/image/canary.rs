@@ -2,7 +2,8 @@
 //!
 //! The *greeter* is a TCP server that sends a fixed greeting to every client. The *visitor*
 //! connects to it in a loop and logs the result of each attempt. A third program runs as an init
-//! container and waits until network policies admit its pod.
+//! container and waits until network policies admit its pod. All three are hidden commands of
+//! this binary, which the module `multicall` starts.
 
 use crate::base::wait::{at_most, pause};
 use std::{io, net::Ipv6Addr, process::ExitCode, time::Duration};
@@ -18,8 +19,8 @@ pub const GREETED: &str = "greeted";
 /// The longest time that a network plugin may take to learn of a new pod.
 pub(crate) const POLICY_DELAY: Duration = Duration::from_secs(20);
 
-/// A proxy may accept a connection for a pod that it then blocks. Only this greeting proves that
-/// the pod itself was reached.
+/// The text that the greeter sends. A proxy may accept a connection for a pod that it then blocks,
+/// so only this text proves that the pod itself was reached.
 const GREETING: &[u8] = b"redis-conformance\n";
 /// The timeout of one attempt. A connection within a cluster takes less.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);

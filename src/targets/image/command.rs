@@ -1,7 +1,8 @@
 //! Rewrites a container's `command` so that it starts the program from the config file's `images`.
 //!
-//! A `command` such as `/app/server` names a file of the real image. That file does not exist when
-//! a configured program replaces the image.
+//! Under `images`, the user can name a program of this machine that runs in place of an image. This
+//! file calls it the *configured program*. A `command` such as `/app/server` names a file of the
+//! real image, and that file does not exist when a configured program replaces the image.
 
 use super::Programs;
 use crate::{
@@ -11,8 +12,8 @@ use crate::{
 use serde_json::Value;
 use std::path::Path;
 
-/// Programs that run an application's own code. This machine may have them, but it does not have
-/// that code.
+/// Interpreters and other programs that run an application's own code. This machine may have them,
+/// but it does not have that code.
 const LAUNCHERS: &str = "bun bundle celery deno dotnet flask gunicorn java node npm npx perl php \
                          python ruby uv uvicorn yarn";
 
@@ -23,7 +24,7 @@ impl Programs {
     /// Replaces the first word of each `command` that needs the real image with the configured
     /// program. Edits `outgoing`, the JSON that is applied for `object`.
     ///
-    /// Returns one assumption for each replaced command.
+    /// Returns an [`Assumption`], a difference from production, for each replaced command.
     pub(in crate::targets) fn replace_commands(
         &self,
         object: &Object,
@@ -50,6 +51,7 @@ impl Programs {
                 "{program} of `images:` ran in place of the command {first_word} of {}",
                 object.subject()
             );
+            // With `Helps`, a pass counts, and the report says that it may depend on this change.
             let assumption =
                 Assumption::new(AssumptionKind::OwnProgram, VerdictEffect::Helps, image, text);
             assumptions.push(assumption.about(VerdictTopic::Applications));
@@ -59,11 +61,11 @@ impl Programs {
     }
 
     /// Returns the file name of the program that is configured for the container's image. `None` if
-    /// there is none, if it is a Redis server, or if the image is published.
+    /// there is none, if it is a Redis server, or if the image is a well-known public one.
     fn configured_program_name(&self, container: &Container<'_>) -> Option<&str> {
         let configured = self.configured_for(&container.image())?;
 
-        // A cluster pulls a published image, whatever stands in for it here.
+        // A cluster pulls a public image, whichever program replaces it on this machine.
         let image = json::text(container.json, "/image");
         if configured.redis.is_some() || Self::is_published(image) {
             return None;
@@ -73,8 +75,8 @@ impl Programs {
     }
 }
 
-/// Whether the container's command can run neither from a volume nor with the tools of this
-/// machine. `program` is the file name of the configured program.
+/// Whether the container's command needs the real image, because it can run neither from a volume
+/// nor with the tools of this machine. `program` is the file name of the configured program.
 fn needs_image(container: &Container<'_>, program: &str) -> bool {
     let executable = json::text(container.json, "/command/0");
     let is_on_machine =

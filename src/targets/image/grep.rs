@@ -2,6 +2,9 @@
 //!
 //! Scripts use `\d` to search for IP addresses. The `grep` of this machine would read it as the
 //! letter `d`, so this wrapper translates the pattern first.
+//!
+//! When programs of this machine run in place of an Alpine image, this binary is installed there
+//! under the name `grep`. The module `multicall` then calls [`grep`].
 
 use std::{
     ffi::{OsStr, OsString},

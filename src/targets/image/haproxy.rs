@@ -1,4 +1,5 @@
-//! A stand-in for the official HAProxy image, made from this machine's `haproxy`.
+//! Builds a stand-in for the official HAProxy image. A *stand-in* runs when the real image is not
+//! available. This one is made from this machine's `haproxy`.
 
 use super::{Image, base_image, image_unavailable, reference::repository};
 use crate::{manifest::ImageRef, targets::Unsupported};
@@ -7,8 +8,8 @@ use std::{collections::BTreeMap, path::PathBuf};
 /// The uid and gid of `haproxy` in the image.
 const USER: u32 = 99;
 const HOME: &str = "/var/lib/haproxy";
-/// The image runs HAProxy in master-worker mode and in the foreground, even if the config says
-/// `daemon`.
+/// The entry point script. Like the image, it runs HAProxy in master-worker mode and in the
+/// foreground, even if the config says `daemon`.
 const ENTRYPOINT: &str = r#"#!/bin/sh
 case $1 in
   haproxy) shift ;;
@@ -39,8 +40,10 @@ pub(super) fn build_stand_in(image: &str, program: Option<PathBuf>) -> Result<Im
         programs: BTreeMap::from([("/usr/local/sbin/haproxy".to_owned(), program)]),
         entrypoint: vec!["docker-entrypoint.sh".into()],
         command: ["haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg"].map(String::from).into(),
+        // The uid and gid.
         user: if runs_as_root(&ImageRef::parse(image)) { (0, 0) } else { (USER, USER) },
         directory: HOME.into(),
+        // Each directory with its mode, uid and gid.
         directories: BTreeMap::from([
             (HOME.into(), (0o755, USER, USER)),
             ("/usr/local/etc/haproxy".into(), (0o755, 0, 0)),
@@ -59,7 +62,7 @@ pub(super) fn build_stand_in(image: &str, program: Option<PathBuf>) -> Result<Im
     Ok(stand_in)
 }
 
-/// Images before 2.4 have no `USER`.
+/// Whether the tag is older than 2.4. Those images have no `USER`, so they run as root.
 fn runs_as_root(image: &ImageRef) -> bool {
     let version: Vec<&str> = image.tag.as_deref().unwrap_or_default().split(['.', '-']).collect();
     matches!(version.as_slice(), ["1", ..] | ["2", "0" | "1" | "2" | "3", ..])

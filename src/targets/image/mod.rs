@@ -4,6 +4,9 @@
 //! [`Programs`] makes the decision, and the result is an [`Image`]. A program that the config
 //! file's `images` names for an image comes first. Other images are pulled if registries are
 //! enabled. If no registry can be asked, well-known images such as Redis get a built-in stand-in.
+//!
+//! An *example server* is a small application that is part of this program. It runs in place of the
+//! application images in the example manifests. A *remark* is a sentence for the report.
 
 pub mod archive;
 #[cfg(any(feature = "docker", feature = "kube"))]
@@ -70,8 +73,9 @@ const REDIS_UID: u32 = 999;
 /// The `PATH` of a container whose image sets no other.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The path of the real server in a stand-in, relative to `/usr/local/bin`. The `redis-server` in
-/// that folder is this program.
+/// that folder is this program, which imitates the image and then starts the real server.
 const REAL_SERVER: &str = "../share/redis-server";
+/// Like [`REAL_SERVER`], for `redis-sentinel`.
 const REAL_SENTINEL: &str = "../share/redis-sentinel";
 /// The Redis version from which Valkey was forked.
 const VALKEY_FORK_VERSION: &str = "7.2";
@@ -118,7 +122,8 @@ impl Image {
     }
 
     fn add_root_owned_file(&mut self, path: &str, content: impl Into<Vec<u8>>, mode: u32) {
-        self.files.insert(path.into(), (content.into(), mode, 0, 0));
+        let root_id = 0;
+        self.files.insert(path.into(), (content.into(), mode, root_id, root_id));
     }
 }
 
@@ -127,11 +132,13 @@ impl Image {
 pub struct Programs {
     /// The path of this program.
     own_program: PathBuf,
+    /// The systems that come with this program, which define the example servers.
     built_ins: BuiltIns,
     /// The installed Redis servers, or why none can be used.
     redis: Result<Vec<RedisServer>, String>,
+    /// The programs that the user has named to run in place of images.
     configured: Vec<ConfiguredProgram>,
-    /// The first Redis version that has all settings of the manifests.
+    /// The first Redis version, as major and minor, that has all settings of the manifests.
     needed_version: Option<(u32, u32)>,
     /// Pulls images. `None` if registries are turned off, so that only stand-ins run.
     source: Option<Arc<ImagePuller>>,
@@ -261,7 +268,8 @@ impl Programs {
         }
     }
 
-    /// Whether the image is neither ours nor replaced in the config file.
+    /// Whether the image must be pulled. That is not so if this program provides it, or if the
+    /// config file replaces it.
     pub(crate) fn needs_pull(&self, image: &str) -> bool {
         let reference = ImageRef::parse(image);
         self.configured_for(&reference).is_none() && !self.is_ours(&reference)
@@ -326,7 +334,8 @@ impl Programs {
         Some(remark)
     }
 
-    /// Like [`Self::replacement`], but returns the remark as an assumption.
+    /// Like [`Self::replacement`], but returns the remark as an [`Assumption`]: a recorded
+    /// difference from production.
     pub(in crate::targets) fn replacement_assumption(&self, image: &str) -> Option<Assumption> {
         let kind = if self.redis_for(&ImageRef::parse(image)).is_some() {
             AssumptionKind::OtherVersion
@@ -344,25 +353,26 @@ impl Programs {
         let reference = ImageRef::parse(image);
         let is_configured = self.configured_for(&reference).is_some();
         let pull_failed = pull_error.is_some();
-        let because = pull_error.map(|reason| format!(": {reason}")).unwrap_or_default();
+        let reason_suffix = pull_error.map(|reason| format!(": {reason}")).unwrap_or_default();
 
         if shell::is_shell(&reference) && !is_configured {
             return Some(format!(
-                "{image}: the shell and the tools of this machine run in its place{because}"
+                "{image}: the shell and the tools of this machine run in its place{reason_suffix}"
             ));
         }
 
         if haproxy::is_haproxy(&reference) && !is_configured {
             let is_installed = haproxy::find_program().is_some();
             return is_installed.then(|| {
-                format!("{image}: the HAProxy of this machine runs in its place{because}")
+                format!("{image}: the HAProxy of this machine runs in its place{reason_suffix}")
             });
         }
 
         if pull_failed && (exporter::is_exporter(&reference) || postgres::is_postgres(&reference)) {
             let is_installed = self.stand_in(image).is_ok();
-            return is_installed
-                .then(|| format!("{image}: a program of this machine runs in its place{because}"));
+            return is_installed.then(|| {
+                format!("{image}: a program of this machine runs in its place{reason_suffix}")
+            });
         }
 
         let redis = self.redis_for(&reference)?.ok()?;
@@ -372,7 +382,7 @@ impl Programs {
         if is_same_version && !pull_failed {
             return None;
         }
-        Some(format!("{image}: Redis {} runs in its place{because}", redis.version))
+        Some(format!("{image}: Redis {} runs in its place{reason_suffix}", redis.version))
     }
 
     fn configured_for(&self, image: &ImageRef) -> Option<&ConfiguredProgram> {
@@ -428,7 +438,8 @@ impl Programs {
         has_example_name && !self.is_ours(&reference)
     }
 
-    /// Whether the image is this program in one of its roles. No registry has such an image.
+    /// Whether this program itself provides the image: as the test client, as the container of
+    /// `--target docker`, or as an example server. No registry has such an image.
     fn is_ours(&self, image: &ImageRef) -> bool {
         let repository = reference::repository(image);
         if repository == CLIENT_IMAGE || repository == NODE_IMAGE {
@@ -436,6 +447,7 @@ impl Programs {
         }
 
         let Some((server, _)) = self.example_server(repository) else { return false };
+        // The example manifests name their images with the tag `1.0` and without a registry.
         let has_example_tag = image.registry == "docker.io" && image.tag.as_deref() == Some("1.0");
         has_example_tag || server.replaces_any_tag
     }
@@ -458,8 +470,10 @@ impl Programs {
             Some(Err(failure)) => failure,
         };
 
+        // If the registry answered and refused the image, only an example server may replace it.
+        let was_registry_not_asked = failure.unasked;
         let may_fall_back =
-            !failure.is_docker_error && (failure.unasked || self.may_be_own_server(image));
+            !failure.is_docker_error && (was_registry_not_asked || self.may_be_own_server(image));
         if !may_fall_back {
             return Err(image_unavailable(image, failure.reason));
         }
@@ -497,6 +511,7 @@ impl Programs {
     fn built_in_stand_in(&self, image: &str, reference: &ImageRef) -> Result<Image, Unsupported> {
         let repository = reference::repository(reference);
         if repository == CLIENT_IMAGE {
+            // The main process of the client pod only waits.
             return Ok(single_program_image(
                 "redis-conformance",
                 &self.own_program,

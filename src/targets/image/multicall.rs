@@ -1,7 +1,8 @@
 //! Lets this binary act as other programs inside a container, the way BusyBox does.
 //!
-//! Stand-in images contain it under names such as `redis-server` or `grep`. Our helper pods start
-//! it with a hidden first argument such as `__pause`.
+//! A *stand-in* is an image that is made from the programs of this machine, in place of a real one.
+//! Stand-ins contain this binary under names such as `redis-server` or `grep`. Our helper pods
+//! start it with a hidden first argument such as `__pause`.
 
 use super::{canary, entrypoint, grep};
 use nix::{
@@ -23,8 +24,8 @@ pub const VISITOR: &str = "__visitor";
 /// the next two arguments.
 pub(crate) const ADMISSION: &str = "__admission";
 
-/// The memory that [`GLUTTON`] allocates. It is little enough not to harm a machine that enforces
-/// no limits.
+/// The memory that [`exceed_memory_limit`] allocates. It is little enough not to harm a machine
+/// that enforces no limits.
 const ALLOCATED_MIB: usize = 256;
 const MIB: usize = 1 << 20;
 

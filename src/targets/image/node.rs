@@ -1,5 +1,5 @@
-//! The image in which `--target docker` runs. It contains this program and every program of this
-//! machine that a run may start.
+//! Builds the *node image*, in which `--target docker` runs the scenarios. It contains this program
+//! and every program of this machine that a run may start.
 
 use super::{Image, base_image, haproxy, postgres, redis::RedisServer};
 use crate::targets::image_store::machine_certificates;
@@ -27,8 +27,8 @@ pub(crate) const NODE_PROGRAMS: [&str; 9] = [
 
 const OPENSSL_CONFIG_PATH: &str = "/usr/lib/ssl/openssl.cnf";
 
-/// `openssl` cannot create a certificate without a configuration. This machine's own is not copied,
-/// because it may include other files.
+/// A minimal configuration, without which `openssl` cannot create a certificate. This machine's own
+/// is not copied, because it may include other files.
 const OPENSSL_CONFIG: &str = "[req]
 distinguished_name = subject
 x509_extensions = authority
@@ -52,10 +52,11 @@ pub(super) fn build_node_image(own_program: &Path, servers: &[RedisServer]) -> I
         ..base_image()
     };
 
-    // Guarantees about tenants need PostgreSQL. If this machine lacks it, they stay unproven in the
-    // container too.
+    // The built-in scenarios about tenants need PostgreSQL. If this machine lacks it, they cannot
+    // be tested in the container either.
     if let Ok(database) = postgres::build_stand_in("postgres") {
         image.programs.extend(database.programs);
+        // The modules and shared data that PostgreSQL opens by path.
         image.opened = database.opened;
         image.files = database.files;
     }

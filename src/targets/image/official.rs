@@ -1,4 +1,5 @@
-//! Stand-ins for the official Redis and Valkey images, made from a Redis server of this machine.
+//! Builds stand-ins for the official Redis and Valkey images. A *stand-in* runs when the real image
+//! is not available. These are made from a Redis server of this machine.
 //!
 //! In a stand-in, the entry point and `redis-server` are this program (see `multicall`), which
 //! imitates the image's behaviour and then starts the real server. Empty marker files tell it which
@@ -29,6 +30,7 @@ pub(super) fn redis_stand_in(redis: &RedisServer, own_program: &Path, tag: &str)
         entrypoint: vec![entrypoint::NAME.into()],
         command: vec!["redis-server".into()],
         directory: "/data".into(),
+        // The directory with its mode, uid and gid.
         directories: BTreeMap::from([("/data".into(), (0o755, REDIS_UID, group))]),
         ..base_image()
     };
@@ -49,6 +51,7 @@ pub(super) fn redis_stand_in(redis: &RedisServer, own_program: &Path, tag: &str)
     image
 }
 
+/// Maps the name of each program in the image to the file of this machine that provides it.
 fn redis_programs(redis: &RedisServer, own_program: &Path) -> BTreeMap<String, PathBuf> {
     let mut programs = redis.tools.clone();
     for name in [entrypoint::NAME, "redis-server", "redis-sentinel"] {
@@ -60,6 +63,8 @@ fn redis_programs(redis: &RedisServer, own_program: &Path) -> BTreeMap<String, P
     programs
 }
 
+/// Adds the marker files that tell the entry point which behaviour of the image's version to
+/// imitate.
 fn add_version_markers(image: &mut Image, tag: &str, server_version: &str) {
     let major_version = major(tag).or_else(|| major(server_version));
     if major_version.is_some_and(|version| version >= 8) {
@@ -91,7 +96,7 @@ pub(super) fn valkey_stand_in(
     let mut image = redis_stand_in(redis, own_program, tag);
 
     // The client of Valkey 9 has its own variable for the password, so this program wraps it.
-    let [_, (newest_major, _)] = reference.versions();
+    let [_oldest, (newest_major, _newest_minor)] = reference.versions();
     if newest_major >= 9
         && let Some(real_cli) = image.programs.get("redis-cli").cloned()
     {

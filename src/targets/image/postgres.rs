@@ -1,4 +1,5 @@
-//! A stand-in for the official PostgreSQL image, made from this machine's PostgreSQL.
+//! Builds a stand-in for the official PostgreSQL image. A *stand-in* runs when the real image is
+//! not available. This one is made from this machine's PostgreSQL.
 //!
 //! Scenarios start it for applications that need a database.
 
@@ -50,6 +51,7 @@ pub(super) fn build_stand_in(image: &str) -> Result<Image, Unsupported> {
     let mut stand_in = Image {
         programs: programs_in(&bin),
         opened: runtime_files(&installation),
+        // Each directory with its mode, uid and gid.
         directories: BTreeMap::from([
             (DATA_DIRECTORY.into(), (0o777, user, user)),
             ("/run/postgresql".into(), (0o777, user, user)),

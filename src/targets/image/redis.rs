@@ -1,4 +1,6 @@
 //! Finds the Redis servers that are installed on this machine, and chooses one for an image tag.
+//!
+//! The chosen server runs in place of the Redis image when that image is not available.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,13 +15,14 @@ pub(super) const SERVER: &str = "redis-server";
 const EXTRA_VERSIONS_FOLDER: &str = "/usr/local/lib";
 /// Programs of the official image that are the server binary under another name.
 const SERVER_ALIASES: [&str; 2] = ["redis-check-aof", "redis-check-rdb"];
-/// The other programs of the official image, which this machine may lack. `flock` is here because
-/// the image's BusyBox has it and other builds do not.
+/// The other programs of the official image, which this machine may lack. `flock` is listed because
+/// the image's BusyBox has it, and other builds of BusyBox do not.
 const TOOLS: [&str; 3] = ["redis-cli", "redis-benchmark", "flock"];
 
 /// A Redis server that is installed on this machine.
 #[derive(Clone, Debug)]
 pub(crate) struct RedisServer {
+    /// The path of the server's binary.
     pub(super) server: PathBuf,
     pub(crate) version: String,
     /// The programs that accompany the server, such as `redis-cli`: name → path.
@@ -75,7 +78,8 @@ impl RedisServer {
 
     /// Whether the server refuses to start with this setting. Blocks for a few milliseconds.
     pub(super) fn refuses(&self, setting: &str, value: &str) -> bool {
-        // A server that accepts the setting exits on the invalid port, before it opens anything.
+        // The port is invalid on purpose. A server that accepts the setting then exits because of
+        // the port, before it opens anything. One that refuses the setting names it in its error.
         let output = Command::new(&self.server)
             .args([&format!("--{setting}"), value, "--port", "none"])
             .output();
@@ -150,11 +154,11 @@ fn find_tool(server: &Path, name: &str) -> Option<PathBuf> {
     next_to_server.filter(|path| path.is_file()).or_else(|| which::which(name).ok())
 }
 
-/// Chooses the server that stands in for an image tag.
+/// Chooses the server that runs in place of the image with this tag.
 ///
-/// That is normally the nearest version. `needed` is the first version that has all settings of the
-/// manifests. If the image is that new and the nearest server is not, the oldest server that is new
-/// enough is chosen instead.
+/// That is normally the nearest version. `needed` is the first version, as major and minor, that
+/// has all settings of the manifests. If the image is that new and the nearest server is not, the
+/// oldest server that is new enough is chosen instead.
 pub(super) fn choose<'a>(
     servers: &'a [RedisServer],
     tag: &str,

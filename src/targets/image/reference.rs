@@ -27,7 +27,7 @@ pub(super) fn is_valkey(image: &ImageRef) -> bool {
     image.family() == Some(ImageFamily::Valkey)
 }
 
-/// The names under which an archive stores its image.
+/// The names under which an image archive (a tar file for `docker load`) stores its image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ImageNames {
     /// The form that containerd and the kubelet use: `docker.io/library/redis:7-alpine`.
@@ -83,6 +83,7 @@ fn is_lowercase_or_digit(letter: char) -> bool {
 /// tag or both.
 pub(super) fn matches_pattern(image: &ImageRef, pattern: &str) -> bool {
     let pattern = Glob::stars(pattern);
+    // An image that `docker compose build` makes has its own names in the config file.
     if let Some(built) = BuiltImage::from_reference(&image.to_string()) {
         return built.config_keys().iter().any(|key| pattern.matches(key));
     }

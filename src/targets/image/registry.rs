@@ -1,7 +1,8 @@
 //! Gets real images from the cache, from this machine's Docker or from their registries.
 //!
-//! Each image is pulled once per run, however many containers use it. Whether a stand-in runs after
-//! a failed pull is decided in the parent module.
+//! Each image is pulled once per run, however many containers use it. After a failed pull, the
+//! parent module decides whether a *stand-in* runs, which is made from the programs of this
+//! machine.
 
 use super::{Image, PATH, base_image, built};
 use crate::{
@@ -60,9 +61,10 @@ impl From<ImageError> for PullFailure {
         let unasked = error.is_outage() || matches!(error, ImageError::NotCached { .. });
         let is_docker_error = matches!(error, ImageError::Docker { .. });
         let may_be_own_build = match &error {
-            ImageError::Unknown { reference, near, .. } => {
-                near.is_empty() && ImageRef::parse(reference).withdrawn_to().is_none()
+            ImageError::Unknown { reference, near: similar_tags, .. } => {
+                similar_tags.is_empty() && ImageRef::parse(reference).withdrawn_to().is_none()
             }
+            // The registry asked for a login, and none was found.
             ImageError::Login { known: false, .. } => true,
             _ => false,
         };
@@ -114,6 +116,7 @@ pub(super) struct ImagePuller {
     /// The availability of each registry. The first pull holds the inner lock until it has an
     /// answer, so the run waits only once for a registry that is down.
     availability: Mutex<BTreeMap<String, Arc<Mutex<Availability>>>>,
+    /// In the container of `--target docker`, the results of the host's pulls. Otherwise empty.
     supplied: SuppliedImages,
 }
 
@@ -182,27 +185,31 @@ impl ImagePuller {
             _ => policy,
         };
 
-        let mut first_attempt = None;
+        let mut registry_result = None;
         if policy == Pull::Always {
             match self.pull_from_registry(image, policy) {
+                // `is_saved` means that the image came from Docker or an archive.
                 Ok(pulled) if !pulled.is_saved => return runnable_image(pulled, String::new()),
-                failed_or_from_docker => first_attempt = Some(failed_or_from_docker),
+                failed_or_from_docker => registry_result = Some(failed_or_from_docker),
             }
         }
 
         let lookup = self.look_up_in_docker(image)?;
         let docker_note = match &lookup {
+            // Docker had the image, and it is now in the cache.
             DockerLookup::Taken => return self.use_image_from_docker(image),
             DockerLookup::Absent => String::new(),
+            // Docker's image is for another platform.
             DockerLookup::Foreign(reason) => format!("; Docker was skipped: {reason}"),
             DockerLookup::Unreachable(message) => {
                 note_on_docker(message, env::var("DOCKER_HOST").ok().as_deref())
             }
         };
 
-        match first_attempt.unwrap_or_else(|| self.pull_from_registry(image, policy)) {
+        match registry_result.unwrap_or_else(|| self.pull_from_registry(image, policy)) {
             Ok(pulled) => runnable_image(pulled, docker_note),
             Err(mut failure) => {
+                // The note is empty if Docker lacks the image, or if its daemon does not run.
                 let has_no_daemon = docker_note.is_empty() && lookup != DockerLookup::Absent;
                 if failure.may_be_own_build && has_no_daemon {
                     failure.reason.push_str(". If you have built it here, start Docker");
@@ -332,6 +339,7 @@ impl ImagePuller {
         }
     }
 
+    /// Opens an image in the cache, without asking a registry.
     fn cached(&self, image: &str) -> Result<image_store::Image, ImageError> {
         self.store.image(image, Pull::Never, &self.registries, &|_| ())
     }
@@ -370,6 +378,7 @@ fn note_on_docker(message: &str, docker_host: Option<&str>) -> String {
 }
 
 /// Converts a pulled image into the files and settings that its containers start with.
+/// `docker_note` says why Docker was skipped, and is usually empty.
 fn runnable_image(pulled: image_store::Image, docker_note: String) -> PullResult {
     let Config { entrypoint, command, mut environment, directory, user, .. } =
         pulled.config.clone();

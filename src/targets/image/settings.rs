@@ -1,5 +1,7 @@
 //! Adapts the Redis stand-in to the settings in the manifests: finds the Redis version that they
 //! need, and turns off a setting that this machine's build lacks.
+//!
+//! The *stand-in* is a Redis of this machine that runs when the real image is not available.
 
 use super::Programs;
 use crate::{
@@ -9,7 +11,7 @@ use crate::{
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::LazyLock};
 
-/// The official images support this setting. A Redis that was built with its distribution's
+/// A setting that the official images support. A Redis that was built with its distribution's
 /// allocator refuses it.
 const DEFRAG: &str = "activedefrag";
 
@@ -27,7 +29,8 @@ impl Programs {
 
     /// Turns off `activedefrag` in an object if the stand-in for one of the images would refuse it.
     ///
-    /// Returns the assumption to report, or `None` if the object is unchanged.
+    /// Returns the [`Assumption`] that reports this difference from production, or `None` if the
+    /// object is unchanged.
     pub(in crate::targets) fn leave_out_settings(
         &self,
         images: impl FnOnce() -> Vec<String>,

@@ -1,4 +1,5 @@
-//! Stand-ins for images that are used only for their shell, such as `debian` or `busybox`.
+//! Builds stand-ins for images that are used only for their shell, such as `debian` or `busybox`. A
+//! *stand-in* runs when the real image is not available.
 //!
 //! This machine's shell runs instead, with this machine's BusyBox if the image is based on BusyBox.
 //! That BusyBox lacks some options that the images have, so this module also finds the affected
@@ -78,7 +79,7 @@ pub(crate) fn replaced_tools(
 /// Returns the tools that the commands use in a way that this machine's BusyBox does not support.
 ///
 /// Also searches arguments and standard input, because `trap`, `xargs` or a shell may run them. A
-/// false match only adds a needless assumption to the report.
+/// false match only adds a needless note to the report.
 fn incomplete_tools(commands: &[ScriptCommand]) -> Vec<&'static str> {
     let lines: Vec<_> = commands.iter().flat_map(ScriptCommand::lines).collect();
     let script = lines.join("\n").replace("\\\n", " ");
@@ -124,7 +125,7 @@ pub(crate) fn busybox_without(
     tools: &[&str],
     folder: &Path,
 ) -> io::Result<PathBuf> {
-    // The containers of a pod start at the same time.
+    // The containers of a pod start at the same time, and may ask for the same copy.
     static WRITE_LOCK: Mutex<()> = Mutex::new(());
 
     let folder = folder.join(format!("without-{}", tools.join("-")));

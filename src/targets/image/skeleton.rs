@@ -1,4 +1,5 @@
-//! The directories and files that every stand-in image has, whatever its programs are.
+//! Lists the directories and files that every stand-in has, whatever its programs are. A *stand-in*
+//! is an image that is made from the programs of this machine, and runs in place of a real one.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -58,11 +58,11 @@ impl ImageSupplier {
             return self.download(image, Pull::IfNotPresent).await.map(Some);
         }
 
-        let announced = self.announce(image);
+        let progress_guard = self.announce(image);
         let Err(docker_error) = run_docker(&["pull", "--quiet", "--", image]).await else {
             return Ok(None);
         };
-        drop(announced);
+        drop(progress_guard);
         if self.store.is_none() {
             return Err(pull_failure(docker_error));
         }
@@ -71,7 +71,8 @@ impl ImageSupplier {
         let docker_message = docker_error.to_string();
         let was_refused = REFUSALS.iter().any(|refusal| docker_message.contains(refusal));
         match self.download(image, Pull::IfNotPresent).await {
-            // Docker has reached the registry, so no stand-in may run.
+            // We could not reach the registry, but Docker did and was refused. Report Docker's
+            // error, so that no program of this machine runs in place of the image.
             Err(failure) if failure.unasked && was_refused => Err(pull_failure(docker_error)),
             downloaded => downloaded.map(Some),
         }
@@ -198,7 +199,7 @@ impl ImageSupplier {
         }
 
         if has_digest(image) {
-            let _announced = self.announce(image);
+            let _progress_guard = self.announce(image);
             let pulled = run_docker(&["pull", "--quiet", "--", image]).await;
             return pulled.map_err(|error| format!("{error:#}"));
         }
@@ -249,17 +250,17 @@ impl ImageSupplier {
         let results = futures::future::join_all(searches).await;
 
         let mut delivery = ImageDelivery::default();
-        let mut supplied = super::registry::SuppliedImages::new();
+        let mut failure_by_image = super::registry::SuppliedImages::new();
         for ((image, _), result) in images.into_iter().zip(results) {
             match &result {
                 Ok(Some(downloaded)) => delivery.files.extend(downloaded.files()),
                 Ok(None) => delivery.docker_images.push(image.clone()),
                 Err(_) => {}
             }
-            supplied.insert(image, result.err());
+            failure_by_image.insert(image, result.err());
         }
 
-        let supplied_json = serde_json::to_string(&supplied)?;
+        let supplied_json = serde_json::to_string(&failure_by_image)?;
         delivery
             .environment
             .push((super::registry::SUPPLIED_IMAGES_VARIABLE.to_owned(), supplied_json));
@@ -282,12 +283,13 @@ impl ImageSupplier {
         image: &str,
         policy: Pull,
     ) -> Result<Option<DownloadedImage>, PullFailure> {
-        // An image that Docker saves by its digest has no name.
+        // Docker is not used here, because an image that it saves by its digest has no name.
         if has_digest(image) {
             return self.download(image, policy).await.map(Some);
         }
 
-        // Docker is not asked for a newer image: that could replace the user's build.
+        // Docker is not asked for a newer image: that could replace the user's build. `is_saved`
+        // means that the cached image came from Docker or an archive, and not from the registry.
         if policy == Pull::Always
             && let Ok(newest) = self.download(image, policy).await
             && !newest.is_saved()

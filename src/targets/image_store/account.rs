@@ -133,11 +133,11 @@ struct PasswdEntry<'a> {
 impl<'a> PasswdEntry<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let mut fields = line.trim().split(':');
-        Some(Self {
-            name: fields.next()?,
-            uid: parse_id(fields.nth(1)?)?,
-            gid: parse_id(fields.next()?)?,
-        })
+        let name = fields.next()?;
+        let _password = fields.next()?;
+        let uid = parse_id(fields.next()?)?;
+        let gid = parse_id(fields.next()?)?;
+        Some(Self { name, uid, gid })
     }
 }
 
@@ -152,11 +152,11 @@ struct GroupEntry<'a> {
 impl<'a> GroupEntry<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let mut fields = line.trim().split(':');
-        Some(Self {
-            name: fields.next()?,
-            gid: parse_id(fields.nth(1)?)?,
-            members: fields.next().unwrap_or_default(),
-        })
+        let name = fields.next()?;
+        let _password = fields.next()?;
+        let gid = parse_id(fields.next()?)?;
+        let members = fields.next().unwrap_or_default();
+        Some(Self { name, gid, members })
     }
 
     /// Whether this is one of the user's additional groups. The group that has the user's own name

@@ -1,4 +1,5 @@
-//! Lays out the files of a stand-in image and writes them as a tar layer.
+//! Lays out the files of a stand-in and writes them as a tar layer. A *stand-in* is an image that
+//! is made from the programs of this machine.
 //!
 //! The output is reproducible: entries are sorted and have no timestamps. Files of this machine
 //! with the same content are stored once.
@@ -58,13 +59,14 @@ impl Layer {
         let mut layer = Self::default();
         layer.add_directories_and_files(image);
 
-        let mut scripts = Vec::new();
+        let mut scripts_with_interpreter = Vec::new();
         for (name, source) in &image.programs {
             if let Some(interpreter) = layer.add_program(&Path::new(BIN).join(name), source)? {
-                scripts.push((source, interpreter));
+                scripts_with_interpreter.push((source, interpreter));
             }
         }
 
+        // These are the files and folders that the programs open by path.
         for path in &image.opened {
             layer.add_host_tree(path)?;
         }
@@ -77,7 +79,7 @@ impl Layer {
         }
 
         // This check comes last, because BusyBox may provide the interpreter.
-        for (script, interpreter) in scripts {
+        for (script, interpreter) in scripts_with_interpreter {
             layer.require_interpreter(script, &interpreter)?;
         }
         Ok(layer)
@@ -94,7 +96,7 @@ impl Layer {
         }
 
         for entry in self.entries.values_mut() {
-            if matches!(entry, LayerEntry::HostFile(other) if *other == index) {
+            if matches!(entry, LayerEntry::HostFile(other_index) if *other_index == index) {
                 *entry = LayerEntry::Symlink(SHARED_PROGRAM.into());
             }
         }
@@ -112,8 +114,8 @@ impl Layer {
         }
         self.add_symlink(Path::new("/var/run"), "../run");
 
-        for (path, rights) in &image.directories {
-            self.insert(path, LayerEntry::Directory(*rights));
+        for (path, mode_and_owner) in &image.directories {
+            self.insert(path, LayerEntry::Directory(*mode_and_owner));
         }
         for (path, (content, mode, uid, gid)) in &image.files {
             self.insert(path, LayerEntry::File(content.clone(), (*mode, *uid, *gid)));
@@ -242,14 +244,15 @@ impl Layer {
 
         for (path, entry) in &self.entries {
             match entry {
-                LayerEntry::Directory(rights) => {
+                LayerEntry::Directory(mode_and_owner) => {
                     let mut name = path.clone().into_os_string();
                     name.push("/");
-                    let mut header = tar_header(EntryType::Directory, *rights, 0);
+                    let mut header = tar_header(EntryType::Directory, *mode_and_owner, 0);
                     tar.append_data(&mut header, name, io::empty())?;
                 }
-                LayerEntry::File(content, rights) => {
-                    let mut header = tar_header(EntryType::Regular, *rights, content.len() as u64);
+                LayerEntry::File(content, mode_and_owner) => {
+                    let mut header =
+                        tar_header(EntryType::Regular, *mode_and_owner, content.len() as u64);
                     tar.append_data(&mut header, path, content.as_slice())?;
                 }
                 LayerEntry::Symlink(target) => {

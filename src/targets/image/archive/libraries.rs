@@ -36,8 +36,8 @@ pub(super) enum ProgramKind {
 pub(super) struct Libraries {
     /// Their paths, which are the same on this machine and in the image.
     pub(super) files: Vec<PathBuf>,
-    /// Symbolic links as (link, target). They lead the loader to the libraries that it finds on
-    /// this machine only through the machine's own settings.
+    /// Symbolic links as (link, target). On this machine, the loader finds some libraries only
+    /// through the machine's own settings. In the image, these links lead it to them.
     pub(super) links: Vec<(PathBuf, PathBuf)>,
 }
 
@@ -100,7 +100,8 @@ fn run_ldd(program: &Path) -> Result<Libraries, String> {
     })
 }
 
-/// The error is the name of a library that `ldd` did not find.
+/// Parses the list of libraries that `ldd` prints. The error is the name of a library that it did
+/// not find.
 fn parse_ldd_output(text: &str) -> Result<Libraries, String> {
     let mut libraries = Libraries::default();
     // The libraries that the loader has to search for, because the program gives only their name.

@@ -1,5 +1,7 @@
 //! Writes a stand-in image to a file that is both an OCI image layout and a `docker load` archive.
 //!
+//! A *stand-in* is an image that is made from the programs of this machine, in place of a real one.
+//!
 //! Docker, `kind load image-archive`, `k3d image import` and `ctr images import` all accept the
 //! file, which helps where nothing can be pulled. The same programs always produce the same bytes.
 
@@ -31,7 +33,8 @@ const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar";
 
 /// A fixed creation time, so that the archive is reproducible.
 const CREATED: &str = "1970-01-01T00:00:00Z";
-/// The label that marks an image as one of our fixtures, and not an image from a registry.
+/// The label that marks an image as one of the example servers that are part of this program, and
+/// not an image from a registry.
 const FIXTURE_LABEL: &str = "redis-conformance.io/fixture";
 
 /// The mode, uid and gid of a file or directory.
@@ -105,7 +108,8 @@ pub fn write(
     tools: Option<&Path>,
     file: &Path,
 ) -> Result<Archived, ArchiveError> {
-    ArchiveContents::new(image, reference, tools, None, file)?.write()
+    let shared_program = None;
+    ArchiveContents::new(image, reference, tools, shared_program, file)?.write()
 }
 
 /// An archive that is laid out and ready to be written.
@@ -361,6 +365,7 @@ fn container_defaults(image: &Image, names: &reference::ImageNames) -> Map<Strin
         config.insert("Volumes".into(), Value::Object(volumes));
     }
 
+    // The label `STANDS_FOR` marks the image as a stand-in, and names the image that it replaces.
     let mut labels = json!({ STANDS_FOR: names.familiar });
     if let Some(fixture) = image.fixture {
         labels[FIXTURE_LABEL] = fixture.into();

@@ -1,4 +1,6 @@
 //! Lists the applets of a busybox: the names under which it acts as a shell or another tool.
+//!
+//! An image that is made from the programs of this machine gets a link for each applet.
 
 use super::ArchiveError;
 use std::{

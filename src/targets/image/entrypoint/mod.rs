@@ -1,8 +1,9 @@
 //! The official image's entry point and how its server differs from that of this machine: in
 //! protected mode, and in old versions.
 //!
-//! This code runs inside the container of a stand-in image, which is built from this machine's
-//! `redis-server`. Marker files in the image say which version's behaviour to imitate.
+//! This code runs inside the container of a *stand-in*: an image that is built from this machine's
+//! `redis-server`, and runs in place of the official one. Marker files in the image say which
+//! version's behaviour to imitate.
 
 mod old_sentinel;
 mod since_8;
@@ -28,11 +29,11 @@ pub(super) const NAME: &str = "docker-entrypoint.sh";
 /// An image with this file has the entry point of Redis 8 and later.
 pub(super) const SINCE_8_MARKER: &str = "/usr/local/share/entrypoint-since-8";
 
-/// In an image with this file any argument switches the built-in save points off, and Sentinel
-/// takes host names, as before 6.2.
+/// An image with this file imitates a Redis before 6.2: any argument switches the built-in save
+/// points off, and Sentinel accepts host names.
 pub(super) const BEFORE_6_2_MARKER: &str = "/usr/local/share/save-points-before-6.2";
 
-/// In an image with this file any `bind` turns protected mode off, as before Redis 7.
+/// An image with this file imitates a Redis before 7: any `bind` turns protected mode off.
 pub(super) const BEFORE_7_MARKER: &str = "/usr/local/share/protected-mode-before-7";
 
 /// An image with this file has the entry point of Valkey, which appends `VALKEY_EXTRA_FLAGS` to any
@@ -117,10 +118,11 @@ fn drop_root(command: &[OsString]) -> io::Result<()> {
 
 /// Replaces the default umask, 022, with 077. Any other umask stays.
 fn tighten_default_umask() {
-    // The umask can only be read by setting it.
+    // The only way to read the umask is to set it.
     let previous = umask(Mode::empty());
-    let wanted = if previous.bits() == 0o022 { Mode::from_bits_truncate(0o077) } else { previous };
-    umask(wanted);
+    let new_umask =
+        if previous.bits() == 0o022 { Mode::from_bits_truncate(0o077) } else { previous };
+    umask(new_umask);
 }
 
 /// Replaces this process with the real server, with options added that make it behave like the
@@ -184,6 +186,7 @@ fn index_for_default(name: &str, arguments: &[OsString], setting: &str) -> Optio
         return None;
     }
 
+    // The default goes first, but a config file must stay the first argument.
     match first {
         None => Some(0),
         Some(option) if option.starts_with(b"--") => Some(0),

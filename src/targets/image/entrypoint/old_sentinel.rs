@@ -1,5 +1,7 @@
 //! Imitates a Sentinel before 6.2, which resolves the host name of its master once and keeps only
 //! the address in its config file.
+//!
+//! This is needed when a newer Redis of this machine runs in place of such an old image.
 
 use std::{
     fs, io,
@@ -21,7 +23,8 @@ pub(super) fn resolve_masters(config: &Path) -> io::Result<()> {
 /// Returns an address of the host, preferably IPv4. `None` if the name does not resolve, which
 /// Sentinel itself then reports.
 fn resolve(host: &str) -> Option<IpAddr> {
-    let addresses = (host, 0).to_socket_addrs().ok()?;
+    let any_port = 0;
+    let addresses = (host, any_port).to_socket_addrs().ok()?;
     addresses.min_by_key(SocketAddr::is_ipv6).map(|address| address.ip())
 }
 

@@ -1,6 +1,8 @@
-//! Imitates the entry point of Redis 8 and later. It drops root only if the container has the
-//! capabilities for that, and changes permissions only in folders that hold nothing but the
-//! server's own files.
+//! Imitates the entry point of the official image for Redis 8 and later, when a Redis of this
+//! machine runs in place of that image.
+//!
+//! That entry point drops root only if the container has the capabilities for that. It changes
+//! permissions only in folders that hold nothing but the server's own files.
 
 use super::{REDIS_UID, has_several_users, redis_group};
 use nix::unistd::getuid;
@@ -52,8 +54,8 @@ pub(super) fn prepare(command: &[OsString]) -> io::Result<bool> {
     if let Some(config) = arguments.first()
         && !config.as_bytes().starts_with(b"-")
     {
-        let needed = if is_sentinel { READ | WRITE } else { READ };
-        fix_config_permissions(Path::new(config), group, needed)?;
+        let needed_bits = if is_sentinel { READ | WRITE } else { READ };
+        fix_config_permissions(Path::new(config), group, needed_bits)?;
     }
     Ok(true)
 }
@@ -118,7 +120,7 @@ fn is_redis_data(path: &Path) -> bool {
 
 /// Lets `redis` use its config file and the folder of that file, unless the folder has other
 /// entries.
-fn fix_config_permissions(file: &Path, group: u32, needed: u32) -> io::Result<()> {
+fn fix_config_permissions(file: &Path, group: u32, needed_bits: u32) -> io::Result<()> {
     if !file.is_file() {
         return Ok(());
     }
@@ -135,19 +137,19 @@ fn fix_config_permissions(file: &Path, group: u32, needed: u32) -> io::Result<()
         return Ok(());
     }
 
-    grant_access(folder, group, needed)?;
-    grant_access(file, group, needed)
+    grant_access(folder, group, needed_bits)?;
+    grant_access(file, group, needed_bits)
 }
 
 fn list_folder(folder: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect()
 }
 
-/// Changes the owner and mode of a path, if `redis` lacks any of the `needed` permission bits. A
+/// Changes the owner and mode of a path, if `redis` lacks any of the `needed_bits`. A
 /// change that fails is only a warning: the server may work without it.
-fn grant_access(path: &Path, group: u32, needed: u32) -> io::Result<()> {
+fn grant_access(path: &Path, group: u32, needed_bits: u32) -> io::Result<()> {
     let metadata = fs::metadata(path)?;
-    if permissions_of_redis(&metadata, group) & needed == needed {
+    if permissions_of_redis(&metadata, group) & needed_bits == needed_bits {
         return Ok(());
     }
 
@@ -158,8 +160,8 @@ fn grant_access(path: &Path, group: u32, needed: u32) -> io::Result<()> {
         );
     }
 
-    let added = if metadata.is_dir() { needed | ENTER } else { needed };
-    let mode = (metadata.mode() & 0o7777) | (added << OWNER_SHIFT);
+    let added_bits = if metadata.is_dir() { needed_bits | ENTER } else { needed_bits };
+    let mode = (metadata.mode() & 0o7777) | (added_bits << OWNER_SHIFT);
     if let Err(error) = fs::set_permissions(path, Permissions::from_mode(mode)) {
         println!("Warning: cannot change mode for '{}': {error}. {REMEDY}", path.display());
     }
