@@ -1,4 +1,12 @@
 //! MCP servers that keep their tenants in one Redis with a volume claim.
+//!
+//! This is a built-in system: example manifests, and Gherkin features with the guarantees that its
+//! design documents make. An MCP (Model Context Protocol) server offers tools to AI assistants. A
+//! tenant is a customer that is registered with a server, together with its own database, object
+//! store or template.
+//!
+//! The example servers are small programs that run in place of the images in the manifests. A
+//! mutant is a deliberate mistake in the manifests, which a guarantee must notice.
 
 mod mutants;
 mod object_store;
@@ -11,6 +19,7 @@ use crate::plan::{
     example_server::ExampleServer,
 };
 
+/// Describes this system to the code that runs scenarios.
 pub(super) const SYSTEM: BuiltIn = BuiltIn {
     files: &["REDIS_DATABASE_PATTERN.md", steps::TEMPLATE],
     topics: &[
@@ -42,7 +51,8 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
 const DATABASE_IMAGE: &str = "postgres:15-alpine";
 
 /// The example server that stands in for every MCP server, including those made from the template.
-/// Its argument, the part of the image name that `*` matches, selects which one it is.
+/// Its argument selects which MCP server it plays. That argument is the part of the image name that
+/// `*` matches.
 pub(crate) const SERVER: ExampleServer = ExampleServer {
     name: "mcp-server",
     program: "mcp-server",

@@ -1,6 +1,8 @@
 //! Finds the MCP servers in the manifests, and reads their Redis settings from their environment.
 //!
-//! The servers share one Redis, in which each has its own database number.
+//! The servers share one Redis, in which each has its own database number. A server or value is
+//! "documented" if the design documents of this built-in system list it. `Roles` says which
+//! containers of the manifests run Redis.
 
 use crate::{
     manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
@@ -11,12 +13,14 @@ use crate::{
     survival::traffic::Endpoint,
 };
 
-/// The name, the port and the default database number of each server that the system's document
-/// lists.
+/// The documented servers that have tenants, each as `(name, port, default database number)`.
 pub(super) const SERVERS: [(&str, u64, u64); 3] =
     [("postgres", 8001, 0), ("minio", 8002, 1), ("pdf-generator", 8003, 2)];
 /// The ports of [`SERVERS`].
-pub(super) const PORTS: [u64; 3] = [SERVERS[0].1, SERVERS[1].1, SERVERS[2].1];
+pub(super) const PORTS: [u64; 3] = {
+    let [(_, postgres_port, _), (_, minio_port, _), (_, pdf_generator_port, _)] = SERVERS;
+    [postgres_port, minio_port, pdf_generator_port]
+};
 /// The port of the calculator, the server that has no tenants.
 pub(super) const CALCULATOR_PORT: u64 = 8000;
 
@@ -39,15 +43,15 @@ pub(super) struct ConfiguredServer {
 impl ConfiguredServer {
     fn from_workload(set: &ManifestSet, workload: &Workload<'_>) -> Self {
         let ports = service_ports(set, workload);
-        let (number, place) = match database_number(set, workload) {
-            Some((number, place)) => (Some(number), place),
+        let (database, place) = match database_number(set, workload) {
+            Some((database, place)) => (Some(database), place),
             None => (default_database(workload, &ports), workload.object.place.clone()),
         };
 
         Self {
             workload: workload.object.clone(),
             ports,
-            database: number,
+            database,
             place,
             redis: redis_endpoint(set, workload),
         }
@@ -77,19 +81,21 @@ impl ScenarioStage {
     /// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap
     /// that is missing from the manifests.
     pub(super) fn needs_real_databases(&self) -> StepResult {
-        let written = self.written()?;
+        let user_manifests = self.written()?;
         for server in self.configured_servers()? {
-            if !server.has_tenant_server_port() || sets_database(&written, &server.workload) {
+            if !server.has_tenant_server_port() || sets_database(&user_manifests, &server.workload)
+            {
                 continue;
             }
 
             let key = server.workload.key();
-            let missing = written.missing_for([key.clone()]);
-            let source = missing.iter().find(|object| object.kind != "PersistentVolumeClaim");
-            if let Some(source) = source {
+            let missing_objects = user_manifests.missing_for([key.clone()]);
+            let possible_source =
+                missing_objects.iter().find(|object| object.kind != "PersistentVolumeClaim");
+            if let Some(possible_source) = possible_source {
                 return Err(Failure::absent(format!(
                     "no file has the database number of {key}; {}",
-                    supply_advice(source)
+                    supply_advice(possible_source)
                 )));
             }
         }
@@ -159,7 +165,7 @@ pub(super) fn database_number(set: &ManifestSet, workload: &Workload<'_>) -> Opt
 
 /// Returns the database number that the server uses if its environment sets none.
 fn default_database(workload: &Workload<'_>, ports: &[u64]) -> Option<u64> {
-    // The documents give only the first two servers a default.
+    // The documents give only the first two servers, `postgres` and `minio`, a default.
     for (name, port, number) in &SERVERS[..2] {
         if ports.contains(port) && workload.object.name().contains(name) {
             return Some(*number);
@@ -190,14 +196,14 @@ fn non_empty_value(set: &ManifestSet, workload: &Workload<'_>, name: &str) -> Op
     if value.is_empty() { None } else { Some(value) }
 }
 
-/// Returns the workloads that belong to Redis even if their manifests do not mention it. An MCP
-/// server has defaults for the address of Redis.
+/// Returns the workloads that belong to this system even if their manifests do not mention Redis.
+/// An MCP server may not mention it, because it has defaults for the address of Redis.
 pub(super) fn related(set: &ManifestSet, roles: &Roles) -> Vec<ObjectKey> {
     find_servers(set, roles).iter().map(|server| server.workload.key()).collect()
 }
 
-/// Returns the MCP servers, which only start when a step needs them. Most scenarios are about Redis
-/// alone.
+/// Returns the MCP servers. They are applied without pods and start only when a step needs them,
+/// because most scenarios are about Redis alone.
 pub(super) fn started_on_demand(set: &ManifestSet, roles: &Roles) -> Vec<ObjectKey> {
     let servers = find_servers(set, roles);
     let has_documented_server =

@@ -99,11 +99,9 @@ async fn live_phase(target: &dyn Target, key: &ObjectKey) -> StepResult<Value> {
     Ok(claim["status"]["phase"].take())
 }
 
-/// Whether a pod is still unschedulable from the time when its claim had no storage class, although
-/// the claim has one now.
+/// Whether a pod is still unschedulable from the time when its claim had no storage class, although the claim has one now.
 ///
-/// The updates of the claim and of the class reach the scheduler separately, and the one that would
-/// trigger a retry may come first.
+/// The scheduler learns of this change through two separate updates, and the one that would trigger a retry may come first.
 async fn scheduler_missed_class(target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
     let claim = target.get(key).await?.unwrap_or_default();
     let pods = target.list("Pod", Some(&key.namespace)).await?;

@@ -1,8 +1,17 @@
-//! The mutants for the guarantees of `mcp/persistence-setup`.
+//! The mutants for the guarantees of the feature `mcp/persistence-setup`.
 //!
-//! A mutant is a deliberate mistake that must make one guarantee fail. Its `killer` names the step
-//! that must fail and a part of the expected message. A function that changes the manifests returns
-//! `false` if it finds nothing to change.
+//! A mutant is a deliberate mistake that must make one guarantee fail. The command `mutate` runs
+//! each one to show that the scenarios notice it. In a `Mutant`:
+//!
+//! * `what` describes the mistake for the report.
+//! * `change` makes the mistake. `Objects` edits the manifests, and `File` replaces a text in a
+//!   file. `Runbook` leaves the lines with a text out of a block of shell commands in the README.
+//!   `Instead(".")` applies the main manifests in place of the overlay that a step asks for.
+//! * `killer` is the failure that must detect the mistake: a part of the step's text, and a part of
+//!   its message.
+//!
+//! A function that changes the manifests returns `false` if it finds nothing to change. `set` sets
+//! the field at a JSON pointer, and `push` appends to the list there.
 
 use crate::{
     manifest::ManifestSet,
@@ -275,14 +284,16 @@ fn mount_empty_dir_below_claim(manifests: &mut ManifestSet) -> bool {
 
 /// Makes the old and the new Redis pod serve at the same time during a rollout.
 fn overlap_old_and_new_pod(manifests: &mut ManifestSet) -> bool {
-    // The original command makes the new pod wait for the old one. With it, a rolling update would
-    // never end, which takes minutes to detect.
+    // The original command makes the new pod wait for the old one. With that command, a rolling
+    // update would never end, which takes minutes to detect. The new command starts Redis at once,
+    // and lets it serve for two more seconds after SIGTERM.
     let command = json!(["sh", "-c", r#""$@" & trap 'sleep 2; kill $!' TERM; wait; wait"#, "sh"]);
     set_in_redis(manifests, "/command", command)
         && set(redis_workload(manifests), "/spec/strategy/type", json!("RollingUpdate"))
 }
 
-/// Only changes the variant whose claim names the class `fast-ssd`.
+/// Misspells the storage class of the claim. It changes only the overlay whose claim names the
+/// class `fast-ssd`.
 fn misspell_storage_class(manifests: &mut ManifestSet) -> bool {
     let Some(claim) = data_claim(manifests) else { return false };
     if claim["spec"]["storageClassName"] != "fast-ssd" {

@@ -1,8 +1,18 @@
-//! Mutants for the guarantees about MCP servers in `mcp/tenant-store`, `mcp/tenant-reload` and
-//! `mcp/persistence-setup`.
+//! The mutants for the guarantees about MCP servers in the features `mcp/tenant-store`,
+//! `mcp/tenant-reload` and `mcp/persistence-setup`.
 //!
-//! A mutant breaks the example on purpose. Its `killer` names the step that must then fail, and a
-//! part of that step's message.
+//! A mutant is a deliberate mistake that must make one guarantee fail. The command `mutate` runs
+//! each one to show that the scenarios notice it. In a `Mutant`:
+//!
+//! * `what` describes the mistake for the report.
+//! * `change` makes the mistake. `Objects` edits the manifests, and `File` replaces a text in a
+//!   file. `Runbook` leaves the lines with a text out of a block of shell commands in the README.
+//!   `Instead(".")` applies the main manifests in place of the overlay that a step asks for.
+//! * `killer` is the failure that must detect the mistake: a part of the step's text, and a part of
+//!   its message.
+//!
+//! Most mutants here call `set_mistake`, which switches on a bug in the example server that plays
+//! an MCP server. `servers/mistake.rs` describes each bug.
 
 use crate::{
     manifest::{ManifestSet, Object},
@@ -273,9 +283,9 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
     },
 ];
 
-/// Makes the example server misbehave, by setting `MISTAKE` in its ConfigMap. Returns whether the
-/// manifests were changed.
-fn set_mistake(manifests: &mut ManifestSet, server: &str, mistake: &str) -> bool {
+/// Switches on a bug in the example server with this name, by setting `MISTAKE` in its ConfigMap.
+/// Returns whether the manifests were changed.
+fn set_mistake(manifests: &mut ManifestSet, server: &str, bug_name: &str) -> bool {
     let config_map = object(manifests, "ConfigMap", &format!("mcp-{server}-server-config"));
-    set(config_map, "/data/MISTAKE", json!(mistake))
+    set(config_map, "/data/MISTAKE", json!(bug_name))
 }

@@ -2,8 +2,8 @@
 //! client must sign its request with the right key to list them.
 //!
 //! It is started like MinIO: `server [--address :PORT] FOLDER`, with `MINIO_ROOT_USER` and
-//! `MINIO_ROOT_PASSWORD`. The default port is 9000. It can only list buckets, because tenants need
-//! nothing else.
+//! `MINIO_ROOT_PASSWORD`. The default port is 9000. It can only list buckets, because the example
+//! MCP server needs nothing else for its tenants.
 
 pub(super) mod signature;
 

@@ -1,5 +1,7 @@
 //! Signs and verifies S3 requests with AWS Signature Version 4:
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>.
+//!
+//! The example MCP server signs its requests, and the example object store verifies them.
 
 use http::{HeaderMap, Method, Uri};
 use ring::{
@@ -147,7 +149,7 @@ fn canonical_query(uri: &Uri) -> String {
     parameters.join("&")
 }
 
-/// A parameter without a value is signed with an empty one.
+/// Returns a query parameter as it is signed. A parameter without a value gets an empty one.
 fn canonical_parameter(parameter: &str) -> String {
     if parameter.contains('=') { parameter.to_owned() } else { format!("{parameter}=") }
 }

@@ -1,4 +1,5 @@
-//! The `calculator` example server. It has no tenants and does not use Redis.
+//! The `calculator` example server, an MCP (Model Context Protocol) server with a single tool.
+//! Unlike the other example servers, it has no tenants and does not use Redis.
 
 use super::server::{Tools, describe_tool, parse_arguments, tool_response, unknown_tool_error};
 use async_trait::async_trait;

@@ -1,5 +1,6 @@
 //! An example server that stands in for the MCP servers that share a Redis. Each stores its tenants
-//! in Redis, and loads them again after a restart.
+//! in Redis, and loads them again after a restart. An MCP (Model Context Protocol) server offers
+//! tools to AI assistants, and a tenant is a customer that is registered with it.
 //!
 //! The first argument is the server's name. The tenants of `postgres` and `minio` have a database
 //! or an object store, and `calculator` has no tenants. Any other name gives a server that
@@ -41,12 +42,13 @@ pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
 /// Runs a server with tenants. It loads them before it starts to listen.
 async fn serve_tenants<B: Backend>(name: &str) -> anyhow::Result<()> {
     let settings = McpServerSettings::from_env(name)?;
-    let port = settings.default_port;
+    let default_port = settings.default_port;
     let tenants = Arc::new(Tenants::<B>::new(&settings)?);
     tenants.load_at_start().await;
 
     tokio::select! {
-        served = serve_http(port, McpHandler(tenants.clone())) => served,
+        result = serve_http(default_port, McpHandler(tenants.clone())) => result,
+        // This never returns. It retries the loads and saves that failed while Redis was down.
         () = tenants.catch_up() => Ok(()),
     }
 }

@@ -1,5 +1,8 @@
-//! The MCP side of the example servers: the protocol handler, helpers to define tools, and the
-//! tools of a server with tenants.
+//! The MCP (Model Context Protocol) side of the example servers: the protocol handler, helpers to
+//! define tools, and the tools of a server with tenants.
+//!
+//! A tenant is a customer that is registered with a server. Its `Backend` is the database, object
+//! store or template that the server uses for it.
 
 use super::{backends::Backend, tenants::Tenants};
 use crate::plan::example_server::error_with_causes;
@@ -117,8 +120,8 @@ impl<B: Backend> Tools for Tenants<B> {
             "register_tenant" => {
                 let parameters: B::Parameters = parse_arguments(request.arguments)?;
                 let tenant_id = B::tenant(&parameters).to_owned();
-                let registered = self.register(parameters).await;
-                registered.map(|warning| registration_answer(&tenant_id, warning.as_deref()))
+                let registration = self.register(parameters).await;
+                registration.map(|warning| registration_answer(&tenant_id, warning.as_deref()))
             }
             "list_tenants" => {
                 let NoArguments {} = parse_arguments(request.arguments)?;

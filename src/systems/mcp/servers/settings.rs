@@ -1,5 +1,5 @@
-//! Reads the example server's settings from environment variables. The defaults are those of the
-//! design documents.
+//! Reads the settings of the example MCP server from environment variables. The defaults come from
+//! the design documents of the built-in system `mcp`.
 
 use super::mistake::InjectedBug;
 use anyhow::{Context as _, bail};
@@ -26,31 +26,31 @@ pub(crate) struct McpServerSettings {
     /// `TENANTS`: a JSON list with the registration parameters of each tenant. The documents say
     /// that the environment can hold tenants, but not in which format.
     pub(crate) tenants: SecretString,
-    /// `MISTAKE`.
+    /// `MISTAKE`: the deliberate bug that is switched on, if any.
     pub(crate) mistake: Option<InjectedBug>,
 }
 
 impl McpServerSettings {
     /// Reads the settings of the server with this name.
     pub(crate) fn from_env(name: &str) -> anyhow::Result<Self> {
-        let (port, default_database) = match name {
+        let (default_port, default_database) = match name {
             "postgres" => (8001, 0),
             "minio" => (8002, 1),
             "pdf-generator" => (8003, 2),
             _ => (8000, 0),
         };
-        let mistake = InjectedBug::parse(&variable("MISTAKE").unwrap_or_default())?;
+        let injected_bug = InjectedBug::parse(&variable("MISTAKE").unwrap_or_default())?;
 
         Ok(Self {
             name: name.to_owned(),
-            default_port: port,
+            default_port,
             redis_host: variable("REDIS_HOST").unwrap_or_else(|| "redis".into()),
-            redis_port: read_redis_port(mistake)?,
+            redis_port: read_redis_port(injected_bug)?,
             redis_db: number_or("REDIS_DB", default_database)?,
             redis_password: variable("REDIS_PASSWORD").map(SecretString::from),
             redis_ca_certificate: read_ca_certificate()?,
             tenants: variable("TENANTS").unwrap_or_else(|| "[]".into()).into(),
-            mistake,
+            mistake: injected_bug,
         })
     }
 }
@@ -60,8 +60,8 @@ pub(crate) fn port(default: u16) -> anyhow::Result<u16> {
     number_or("MCP_PORT", default)
 }
 
-fn read_redis_port(mistake: Option<InjectedBug>) -> anyhow::Result<u16> {
-    let default = if mistake == Some(InjectedBug::OtherPort) { 6380 } else { 6379 };
+fn read_redis_port(injected_bug: Option<InjectedBug>) -> anyhow::Result<u16> {
+    let default = if injected_bug == Some(InjectedBug::OtherPort) { 6380 } else { 6379 };
     match variable("REDIS_PORT") {
         // Kubernetes injects this value for a Service named `redis`. It is not a user's setting.
         Some(injected) if injected.starts_with("tcp://") => Ok(default),

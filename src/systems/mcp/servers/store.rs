@@ -1,5 +1,8 @@
 //! Stores the example server's tenants in Redis. Each tenant is a JSON string under the key
 //! `mcp:<server>:tenant:<tenant id>`.
+//!
+//! An `InjectedBug` is a deliberate bug that a test switches on, to show that a scenario catches
+//! it.
 
 use super::{mistake::InjectedBug, settings::McpServerSettings};
 use redis::{
@@ -66,7 +69,8 @@ pub(crate) struct TenantStore {
     pattern: String,
     /// `None` before the first command, and after the connection was lost.
     connection: Mutex<Option<MultiplexedConnection>>,
-    /// Whether [`InjectedBug::GivesUp`] is switched on.
+    /// Whether the store refuses to connect again after a failure. This is the deliberate bug
+    /// [`InjectedBug::GivesUp`].
     never_reconnects: bool,
     /// Whether a connection has ever failed.
     was_lost: AtomicBool,
@@ -109,10 +113,10 @@ impl TenantStore {
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(TIMEOUT))
             .set_response_timeout(Some(TIMEOUT));
-        let connected = self.client.get_multiplexed_async_connection_with_config(&config).await;
-        self.was_lost.fetch_or(connected.is_err(), Ordering::Relaxed);
+        let result = self.client.get_multiplexed_async_connection_with_config(&config).await;
+        self.was_lost.fetch_or(result.is_err(), Ordering::Relaxed);
 
-        let connection = connected?;
+        let connection = result?;
         *cached = Some(connection.clone());
         Ok(connection)
     }
@@ -175,16 +179,16 @@ impl TenantStore {
 
 /// Builds the Redis client. It uses TLS if the settings have a CA certificate.
 fn redis_client(settings: &McpServerSettings) -> anyhow::Result<Client> {
-    let mut login = RedisConnectionInfo::default().set_db(settings.redis_db);
+    let mut redis_settings = RedisConnectionInfo::default().set_db(settings.redis_db);
     if let Some(password) = &settings.redis_password {
-        login = login.set_password(password.expose_secret());
+        redis_settings = redis_settings.set_password(password.expose_secret());
     }
     let host = settings.redis_host.clone();
     let port = settings.redis_port;
 
     let Some(ca_certificate) = &settings.redis_ca_certificate else {
         let address = ConnectionAddr::Tcp(host, port);
-        let connection_info = address.into_connection_info()?.set_redis_settings(login);
+        let connection_info = address.into_connection_info()?.set_redis_settings(redis_settings);
         return Ok(Client::open(connection_info)?);
     };
 
@@ -192,6 +196,6 @@ fn redis_client(settings: &McpServerSettings) -> anyhow::Result<Client> {
     let certificates =
         TlsCertificates { client_tls: None, root_cert: Some(ca_certificate.clone()) };
     crate::base::tls::ensure_default_provider();
-    let connection_info = address.into_connection_info()?.set_redis_settings(login);
+    let connection_info = address.into_connection_info()?.set_redis_settings(redis_settings);
     Ok(Client::build_with_tls(connection_info, certificates)?)
 }

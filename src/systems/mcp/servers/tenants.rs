@@ -1,7 +1,11 @@
-//! Manages the tenants of an example server.
+//! Manages the tenants of an example MCP server. A tenant is a customer that is registered with the
+//! server. Its backend is the database, object store or template that the server uses for it.
 //!
 //! The server works from the tenants in its memory, and writes each to Redis so that it survives a
 //! restart. While Redis is unreachable the server keeps working, and it catches up afterwards.
+//!
+//! Each branch on an `InjectedBug` is a deliberate bug. A test switches one on to show that a
+//! scenario catches it.
 
 use super::{
     backends::Backend,
@@ -26,6 +30,7 @@ const MAX_ID_BYTES: usize = 255;
 /// All tenants of one server.
 pub(crate) struct Tenants<B: Backend> {
     store: TenantStore,
+    /// The deliberate bug that is switched on, if any.
     mistake: Option<InjectedBug>,
     /// The tenants that the variable `TENANTS` defines, by id.
     environment: BTreeMap<String, B::Parameters>,
@@ -54,14 +59,14 @@ impl<B: Backend> Tenants<B> {
     /// Parses the settings. No tenant is loaded until [`Self::load_at_start`] is called.
     pub(crate) fn new(settings: &McpServerSettings) -> anyhow::Result<Self> {
         // The variable may contain secrets, so only the position of an error is reported.
-        let mut listed: Vec<B::Parameters> = serde_json::from_str(settings.tenants.expose_secret())
-            .map_err(|error| {
+        let mut tenants_in_variable: Vec<B::Parameters> =
+            serde_json::from_str(settings.tenants.expose_secret()).map_err(|error| {
                 anyhow!("TENANTS is no list of tenants: see column {}", error.column())
             })?;
         if settings.mistake == Some(InjectedBug::IgnoresEnvironment) {
-            listed.clear();
+            tenants_in_variable.clear();
         }
-        let environment = listed
+        let environment = tenants_in_variable
             .into_iter()
             .map(|parameters| (B::tenant(&parameters).to_owned(), parameters))
             .collect();
@@ -115,9 +120,9 @@ impl<B: Backend> Tenants<B> {
     async fn save_late(&self, ids: BTreeSet<String>) {
         for id in ids {
             let _guard = self.registration_lock.lock().await;
-            let stored = self.loaded().get(&id).map(|tenant| self.to_json(&tenant.parameters));
-            if let Some(stored) = stored {
-                match self.store.save(&id, &stored).await {
+            let json_text = self.loaded().get(&id).map(|tenant| self.to_json(&tenant.parameters));
+            if let Some(json_text) = json_text {
+                match self.store.save(&id, &json_text).await {
                     Ok(()) => println!("{}", json!({ "tenant": id, "saved": "late" })),
                     Err(TenantStoreError::Unreachable(_)) => return,
                     Err(TenantStoreError::Refused(reason)) => {
@@ -132,10 +137,10 @@ impl<B: Backend> Tenants<B> {
     /// Loads the tenants in Redis that are not in memory yet. An unreadable entry is logged and
     /// skipped.
     async fn load_from_redis(&self) -> Result<(), TenantStoreError> {
-        for (id, stored) in self.store.load_all().await? {
-            let parsed = stored
+        for (id, json_text) in self.store.load_all().await? {
+            let parsed = json_text
                 .context("the key holds no text")
-                .and_then(|stored| self.parse_stored(&id, &stored));
+                .and_then(|json_text| self.parse_stored(&id, &json_text));
             match parsed {
                 Ok(parameters) => {
                     let id = B::tenant(&parameters).to_owned();
@@ -155,8 +160,8 @@ impl<B: Backend> Tenants<B> {
     }
 
     /// Parses the JSON under a tenant's key, and checks that it belongs to that tenant.
-    fn parse_stored(&self, id: &str, stored: &SecretString) -> anyhow::Result<B::Parameters> {
-        let parameters: B::Parameters = match serde_json::from_str(stored.expose_secret()) {
+    fn parse_stored(&self, id: &str, json_text: &SecretString) -> anyhow::Result<B::Parameters> {
+        let parameters: B::Parameters = match serde_json::from_str(json_text.expose_secret()) {
             Ok(parameters) => parameters,
             Err(error) => bail!(
                 "no tenant of this server: see line {}, column {}",
@@ -165,7 +170,8 @@ impl<B: Backend> Tenants<B> {
             ),
         };
 
-        if B::tenant(&parameters) != id && self.mistake != Some(InjectedBug::TakesAllKeys) {
+        let accepts_any_key = self.mistake == Some(InjectedBug::TakesAllKeys);
+        if B::tenant(&parameters) != id && !accepts_any_key {
             bail!("the key holds another tenant, {}", B::tenant(&parameters));
         }
         Ok(parameters)
@@ -208,19 +214,20 @@ impl<B: Backend> Tenants<B> {
 
         let _guard = self.registration_lock.lock().await;
         let pool = B::open(&parameters)?;
-        let stored = self.to_json(&parameters);
-        if self.mistake == Some(InjectedBug::AsksNoDatabase) {
-            self.store.save(&id, &stored).await.map_err(|error| anyhow!("{error}"))?;
+        let json_text = self.to_json(&parameters);
+        let saves_before_backend_answers = self.mistake == Some(InjectedBug::AsksNoDatabase);
+        if saves_before_backend_answers {
+            self.store.save(&id, &json_text).await.map_err(|error| anyhow!("{error}"))?;
         }
 
-        // Only a tenant whose backend answers is accepted.
+        // Only a tenant whose backend answers is accepted, so run the backend's tool once.
         B::work(&pool).await.with_context(|| {
             format!("what the tenant {id:?} has cannot be reached, so it is not registered")
         })?;
         let previous = self.loaded_mut().insert(id.clone(), LoadedTenant { parameters, pool });
 
         let ignores_refusals = self.mistake == Some(InjectedBug::BelievesInRedis);
-        match self.store.save(&id, &stored).await {
+        match self.store.save(&id, &json_text).await {
             Err(error @ TenantStoreError::Unreachable(_)) => {
                 let warning =
                     format!("the tenant {id:?} is kept in memory until Redis can take it: {error}");
@@ -229,6 +236,7 @@ impl<B: Backend> Tenants<B> {
                 Ok(Some(warning))
             }
             Err(error @ TenantStoreError::Refused(_)) if !ignores_refusals => {
+                // Undo the registration in memory.
                 let mut loaded = self.loaded_mut();
                 match previous {
                     Some(previous) => loaded.insert(id.clone(), previous),
@@ -264,9 +272,9 @@ impl<B: Backend> Tenants<B> {
             matches!(self.mistake, Some(InjectedBug::Forgets | InjectedBug::LooksNoFurther));
         if !skips_redis {
             match self.store.load(id).await {
-                Ok(Some(stored)) => {
+                Ok(Some(json_text)) => {
                     let parameters = self
-                        .parse_stored(id, &stored)
+                        .parse_stored(id, &json_text)
                         .with_context(|| format!("the tenant {id:?} in Redis"))?;
                     from_redis = Some(parameters);
                 }
@@ -282,7 +290,8 @@ impl<B: Backend> Tenants<B> {
             self.add_to_memory(id, parameters);
         }
 
-        if self.mistake == Some(InjectedBug::FallsBack)
+        let uses_other_tenant = self.mistake == Some(InjectedBug::FallsBack);
+        if uses_other_tenant
             && !self.is_loaded(id)
             && let Some(other) = self.loaded().values().next()
         {

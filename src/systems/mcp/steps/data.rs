@@ -1,4 +1,7 @@
 //! Steps that write tenant keys straight to Redis, as MCP servers would. No server has to run.
+//!
+//! The MCP servers share one Redis. Each stores its tenants, the customers that are registered with
+//! it, in a database of its own.
 
 use crate::{
     scenario::steps::{StepResult, World, data},
@@ -6,7 +9,8 @@ use crate::{
 };
 use cucumber::given;
 
-/// Many small string values. Each entry of `keys` is the database and key prefix of one MCP server.
+/// The data to write: many small string values. Each entry of `keys` is the database number and the
+/// key prefix of one MCP server.
 const TENANTS: run::ClientData = run::ClientData {
     kind: WorkloadKind::Strings,
     keys: &[

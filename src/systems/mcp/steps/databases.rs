@@ -1,5 +1,9 @@
 //! Steps that check the databases and ports of the MCP servers. The servers share one Redis, so
 //! each needs a database number of its own.
+//!
+//! `world.require_premise` states something without which a check proves nothing; the scenario
+//! cannot pass if it is not met. `Failure::absent` skips the check, because the manifests lack what
+//! the guarantee is about. A `Place` is a location in a file.
 
 use super::tenants::missing_server;
 use crate::{
@@ -45,6 +49,7 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
 
     let mut failures = Vec::new();
     let mut listed_ports = Vec::new();
+    // Each row below the header has a port and the expected database.
     for row in &table_rows(step)?[1..] {
         let port: u64 =
             row[0].parse().map_err(|_| Failure::broken(format!("{} is no port", row[0])))?;
@@ -52,7 +57,7 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
 
         let set = world.stage.set()?;
         let Some(server) = servers.iter().find(|server| server.ports.contains(&port)) else {
-            // Keep going: a fault of another server matters more than a missing one.
+            // Keep going: a wrong setting of another server matters more than this missing server.
             let failure = missing_server(&set, port);
             failures.push(failure.fixed_by(format!("Give the server a Service on port {port}.")));
             continue;
@@ -68,21 +73,21 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
 
 /// Returns a failure if the server does not use the expected database, which is a number or `none`.
 fn wrong_database(server: &ConfiguredServer, port: u64, expected: &str) -> Option<Failure> {
-    let database = match server.database {
+    let actual = match server.database {
         Some(number) => number.to_string(),
         None => "none".to_owned(),
     };
-    if database == expected {
+    if actual == expected {
         return None;
     }
 
     let name = server.workload.name();
     let message = format!(
-        "{} on port {port} uses database {database} where the document says {expected}",
+        "{} on port {port} uses database {actual} where the document says {expected}",
         server.workload.key()
     );
     let failure = Failure::violated_at(server.place.clone(), message)
-        .titled(&format!("{name} uses database {database}, expected {expected}"))
+        .titled(&format!("{name} uses database {actual}, expected {expected}"))
         .unsafely_fixed_by(format!("Set `REDIS_DB` of {name} to {expected}."));
     Some(failure)
 }
@@ -149,18 +154,18 @@ async fn no_two_servers_share_a_database(world: &mut World) -> StepResult {
 
     servers.sort_by_key(|server| server.database);
     let by_database = servers.chunk_by(|left, right| left.database == right.database);
-    Failure::all(by_database.filter(|users| users.len() > 1).map(shared_database_failure))
+    Failure::all(by_database.filter(|group| group.len() > 1).map(shared_database_failure))
 }
 
 /// Returns the failure for two or more servers that use the same database.
-fn shared_database_failure(users: &[ConfiguredServer]) -> Failure {
-    let database = users[0].database.unwrap_or_default();
-    let names: Vec<String> = users
+fn shared_database_failure(servers: &[ConfiguredServer]) -> Failure {
+    let database = servers[0].database.unwrap_or_default();
+    let names: Vec<String> = servers
         .iter()
         .map(|server| format!("{} ({})", server.workload.key(), server.place))
         .collect();
     Failure::violated(format!("database {database} is used by {}", names.join(" and ")))
-        .standing_at(users.iter().map(|server| server.place.clone()))
+        .standing_at(servers.iter().map(|server| server.place.clone()))
 }
 
 /// Like the servers, every other workload with `REDIS_HOST` or `REDIS_URL` needs a database of its
@@ -183,6 +188,7 @@ async fn no_other_workload_shares_a_database(world: &mut World) -> StepResult {
         .collect();
 
     let mut failures = Vec::new();
+    // Only long-running workloads count, not Jobs or CronJobs.
     for workload in set.workloads().filter(Workload::lasts) {
         let key = workload.object.key();
         if key == redis || mcp_servers.contains(&key) {
@@ -240,7 +246,7 @@ async fn each_server_s_tenants_are_written(world: &mut World) -> StepResult {
         written.push(ServerDatabase { server: name.to_owned(), database });
     }
 
-    world.state.get_mut::<WrittenDatabases>().0 = written;
+    *world.state.get_mut::<WrittenDatabases>() = WrittenDatabases(written);
     Ok(())
 }
 
@@ -287,10 +293,11 @@ async fn no_server_sees_the_keys_of_another(world: &mut World) -> StepResult {
         }
 
         if let Some(key) = keys.iter().find(|key| is_key_of_another(key, server, &written)) {
-            let mut users = world.stage.configured_servers()?;
-            users.retain(|user| user.database == Some(*database));
+            let mut servers_of_database = world.stage.configured_servers()?;
+            servers_of_database.retain(|configured| configured.database == Some(*database));
             let failure = Failure::violated(format!("{server} sees {key} in database {database}"));
-            failures.push(failure.standing_at(users.into_iter().map(|user| user.place)));
+            let places = servers_of_database.into_iter().map(|configured| configured.place);
+            failures.push(failure.standing_at(places));
         }
     }
     Failure::all(failures)

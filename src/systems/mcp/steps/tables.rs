@@ -1,8 +1,9 @@
-//! Steps that check the Markdown table in which a team lists the databases and ports of its
-//! servers.
+//! Steps that check the Markdown table in which a team lists the databases and ports of its MCP
+//! servers. The "page" is the team's Markdown file.
 //!
-//! The table is compared with one in the scenario, or with the manifests. Teams choose their own
-//! headings and spelling, so columns and rows are matched loosely.
+//! The table is compared with the table below a step of the scenario, or with the manifests. Teams
+//! choose their own headings and spelling, so columns and rows are matched loosely. `words` splits
+//! a text into lower-case words for that.
 
 use crate::{
     manifest::{Place, words},
@@ -20,14 +21,14 @@ const DATABASE: &str = "Redis DB";
 /// The heading of the column with ports, as scenarios write it.
 const PORT: &str = "Port";
 
-/// The numbers that are taken for databases.
+/// The numbers in a cell that may be database numbers.
 const DATABASE_NUMBERS: Range<u64> = 0..80;
-/// The numbers that are taken for ports.
+/// The numbers in a cell that may be ports.
 const PORT_NUMBERS: Range<u64> = 80..65536;
 /// A column with this number lists the port of Redis, not that of a server.
 const REDIS_PORT: u64 = 6379;
 
-/// A row with one of these words only reserves a number.
+/// A row with one of these words only reserves a database number, and assigns it to no server.
 const UNASSIGNED_WORDS: [&str; 9] =
     ["available", "free", "unused", "next", "new", "reserved", "future", "tbd", "unassigned"];
 
@@ -121,7 +122,8 @@ impl ExpectedTable<'_> {
 
     /// Whether the table is similar enough to be the expected one.
     fn could_be(&self, table: &Table) -> bool {
-        // A page about database numbers need not list ports.
+        // A page about database numbers need not list ports. So the port is optional if the step
+        // expects another column besides the names and the port.
         let port_is_optional = self.header.len() > 2;
         let has_columns =
             self.missing_columns(table).iter().all(|heading| port_is_optional && heading == PORT);
@@ -141,7 +143,8 @@ impl ExpectedTable<'_> {
         self.rows.iter().filter(|cells| find_row(table, heading, &cells[0]).is_some()).count()
     }
 
-    /// Returns the failure for an expected row that the table lacks, or `None` if it may lack it.
+    /// Returns the failure for an expected row that the table lacks, or `None` if the row is
+    /// optional.
     fn missing_row(&self, table: &Table, cells: &[String]) -> Option<Failure> {
         // A page about database numbers need not list a server without a database.
         let mut columns = self.header.iter().zip(cells);
@@ -230,7 +233,8 @@ fn compare(page: &Document, step_table: &[Vec<String>]) -> StepResult<Vec<String
     Ok(expected.missing_columns(table))
 }
 
-/// Returns the database that the page calls the next available, and the number of that line.
+/// Finds the line in which the page states the next available database. Returns the database number
+/// and the line number.
 fn stated_next(text: &str) -> Option<(u64, u64)> {
     text.lines().zip(1..).find_map(|(line, line_number)| Some((next_in_line(line)?, line_number)))
 }
@@ -243,7 +247,8 @@ fn next_in_line(line: &str) -> Option<u64> {
     let words = words(line);
     let start =
         words.windows(2).position(|pair| pair[0] == "next" && FREE.contains(&pair[1].as_str()))?;
-    let mut rest = words[start + 2..].iter().skip_while(|word| FILLERS.contains(&word.as_str()));
+    let following_words = &words[start + 2..];
+    let mut rest = following_words.iter().skip_while(|word| FILLERS.contains(&word.as_str()));
     let number: u64 = rest.next()?.trim_start_matches("db").parse().ok()?;
 
     // Two numbers in a row, as in `(0-15)`, are a range.
@@ -258,7 +263,9 @@ struct NextDatabase {
     place: Place,
 }
 
-/// Reads the next database from a Markdown file. Fails if a server or a row of the table has it.
+/// Reads the next available database from a Markdown file beside the manifests. If the file states
+/// none, it is the number after the highest in the table. Fails if a server or a row of the table
+/// already has that number.
 async fn next_database(world: &mut World, file_name: &str) -> StepResult<NextDatabase> {
     let (path, text) = world.stage.tree_file(file_name).await?;
     let page = Document::parse(&text, &path);
@@ -300,12 +307,12 @@ fn assigned_databases(table: &Table) -> Vec<u64> {
 /// Compares a table in this Markdown file, which belongs to the manifests, with the table below the
 /// step.
 #[then(expr = "the table in {string} reads")]
-async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) -> StepResult {
-    let (path, text) = world.stage.tree_file(&name).await?;
+async fn the_table_reads(world: &mut World, step: &gherkin::Step, file_name: String) -> StepResult {
+    let (path, text) = world.stage.tree_file(&file_name).await?;
     let page = Document::parse(&text, &path);
     let missing_columns = compare(&page, &table_rows(step)?)?;
     for heading in missing_columns {
-        world.stage.note(format!("the table in {name} has no column like {heading}"));
+        world.stage.note(format!("the table in {file_name} has no column like {heading}"));
     }
     Ok(())
 }
@@ -313,15 +320,15 @@ async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) 
 /// No server may use the database that this Markdown file calls the next available, or else the one
 /// after its table's last. Fix: Name a number in {1} that no server uses.
 #[then(expr = "the next available database in {string} is not in use")]
-async fn the_next_available_is_not_in_use(world: &mut World, name: String) -> StepResult {
-    next_database(world, &name).await.map(drop)
+async fn the_next_available_is_not_in_use(world: &mut World, file_name: String) -> StepResult {
+    next_database(world, &file_name).await.map(drop)
 }
 
 /// This Markdown file must name this number as the next free database, and no server may use it
 /// yet. Fix: Name {2} as the next database in {1}.
 #[then(expr = "the next available database in {string} is {int}")]
-async fn the_next_available_is(world: &mut World, name: String, expected: u64) -> StepResult {
-    let NextDatabase { number, place } = next_database(world, &name).await?;
+async fn the_next_available_is(world: &mut World, file_name: String, expected: u64) -> StepResult {
+    let NextDatabase { number, place } = next_database(world, &file_name).await?;
     if number == expected {
         return Ok(());
     }
@@ -334,39 +341,45 @@ async fn the_next_available_is(world: &mut World, name: String, expected: u64) -
 /// The database numbers and ports in this Markdown file must agree with the manifests of every
 /// server.
 #[then(expr = "the table in {string} matches the manifests of each server")]
-async fn the_table_matches_the_manifests(world: &mut World, name: String) -> StepResult {
-    let (path, text) = world.stage.tree_file(&name).await?;
+async fn the_table_matches_the_manifests(world: &mut World, file_name: String) -> StepResult {
+    let (path, text) = world.stage.tree_file(&file_name).await?;
     let page = Document::parse(&text, &path);
-    let Some(table) = page.tables.iter().find_map(ServerTable::from_table) else {
+    let Some(server_table) = page.tables.iter().find_map(ServerTable::from_table) else {
         let reason = format!("{} has no table with database numbers and ports", path.display());
         return Err(Failure::skipped(reason));
     };
 
     let mut failures = Vec::new();
     for server in world.stage.configured_servers()? {
-        let Some(used) = server.database else { continue };
+        let Some(database) = server.database else { continue };
         let key = server.workload.key();
         let server_name = &key.name;
 
-        let Some(row) = table.row_for(&server) else {
-            let place = world.stage.original_place(table.table.place.clone());
-            let message = format!("{name} has no row for {key}, which uses database {used}");
+        let Some(row) = server_table.row_for(&server) else {
+            // The file may have been read from a copy. The failure must point to the user's file.
+            let place = world.stage.original_place(server_table.table.place.clone());
+            let message =
+                format!("{file_name} has no row for {key}, which uses database {database}");
             let failure = Failure::violated_at(place, message)
                 .titled(&format!("the table of databases has no row for {server_name}"))
-                .fixed_by(format!("Add a row for {server_name} to {name}."));
+                .fixed_by(format!("Add a row for {server_name} to {file_name}."));
             failures.push(failure);
             continue;
         };
 
-        let listed = row.cell(table.database_column);
-        if number_in(listed) != Some(used) {
-            let message = format!("{key} uses database {used}, where {} says {listed}", row.place);
+        let listed_database = row.cell(server_table.database_column);
+        if number_in(listed_database) != Some(database) {
+            let message = format!(
+                "{key} uses database {database}, where {} says {listed_database}",
+                row.place
+            );
             let title = format!(
-                "{server_name} uses database {used}, and the table of databases gives it another"
+                "{server_name} uses database {database}, and the table of databases gives it \
+                 another"
             );
             let failure = Failure::violated_at(server.place, message)
                 .titled(&title)
-                .fixed_by(format!("Write database {used} into the row of {server_name}."));
+                .fixed_by(format!("Write database {database} into the row of {server_name}."));
             failures.push(failure);
         }
     }

@@ -1,5 +1,8 @@
-//! The step that adds an MCP server from the project's template, as the design document describes.
-//! It is for projects that have no runbook for this.
+//! The step that adds an MCP server from the project's manifest template, as the design document of
+//! this built-in system describes.
+//!
+//! It is for projects that have no runbook for this, that is, no shell commands in their README
+//! that add a server.
 
 use super::tenants::TenantsState;
 use crate::{
@@ -85,8 +88,8 @@ fn has_word(text: &str, wanted: &[&str]) -> bool {
 /// Sets `REDIS_DB` wherever the object has it: in a container's `env`, or in a ConfigMap's `data`.
 fn set_database(object: &mut Object, database: u64) {
     let mut pointers = Vec::new();
-    for (container, _) in object.items_at("/spec/template/spec/containers") {
-        for (pointer, variable) in object.items_at(&format!("{container}/env")) {
+    for (container_pointer, _) in object.items_at("/spec/template/spec/containers") {
+        for (pointer, variable) in object.items_at(&format!("{container_pointer}/env")) {
             if variable["name"] == "REDIS_DB" {
                 pointers.push(pointer + "/value");
             }
@@ -110,6 +113,7 @@ async fn a_server_is_added_from_the_template(world: &mut World, name: String) ->
     let servers = world.stage.configured_servers()?;
     let namespace = world.stage.redis()?.workload.namespace;
 
+    // Choose a database and a port that no server has.
     let used_databases = servers.iter().filter_map(|server| server.database);
     let database = used_databases.fold(LAST_DOCUMENTED_DATABASE, u64::max) + 1;
     let used_ports = servers.iter().flat_map(|server| server.ports.clone());
@@ -122,6 +126,7 @@ async fn a_server_is_added_from_the_template(world: &mut World, name: String) ->
         prepare_object(object, database, &namespace)?;
     }
 
+    // From now on, the scenario's manifests are those that the user wrote and the new objects.
     let mut set = world.stage.written()?.as_ref().clone();
     set.objects.extend(added.objects.iter().cloned());
     world.stage.adopt_set(Arc::new(set)).await?;
@@ -178,6 +183,7 @@ fn prepare_object(object: &mut Object, database: u64, namespace: &str) -> StepRe
         object.json["metadata"]["namespace"] = json!(namespace);
     }
 
+    // The refusals are the reasons for which an API server would reject the object.
     match object.refusals().first() {
         Some(refusal) => Err(cannot_fill(&format!("{}, at {}", refusal.reason, refusal.place))),
         None => Ok(()),

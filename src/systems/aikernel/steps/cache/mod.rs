@@ -1,7 +1,11 @@
 //! Steps about the clients of the cache, one file for each guarantee.
 //!
 //! A client is a pod that uses Redis as its cache. The steps drive it through the HTTP API of the
-//! example server in `cache_client/`. This file finds the clients and sends them requests.
+//! example server in `cache_client/`, a small program that runs in place of the client's image.
+//! This file finds the clients and sends them requests.
+//!
+//! A step ends with `Failure::violated` if the guarantee is broken, with `broken` if the step could
+//! not decide, and with `absent` if the manifests lack the workload that the guarantee is about.
 
 mod changes;
 mod hit_rate;
@@ -27,7 +31,8 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fmt, sync::Arc, time::Duration};
 
-/// The HTTP API that a client must have for these steps.
+/// The HTTP API that a client must have for these steps. `missing` returns the failure that skips
+/// the scenario if a client lacks the API.
 const API: ExampleApi = ExampleApi {
     system: "aikernel",
     guarantees: &["HA-23", "HA-24"],
@@ -47,7 +52,7 @@ struct ClientActivity {
     recovery_time: Option<Duration>,
 }
 
-/// A pod that uses the cache, and a client for its HTTP API.
+/// A pod that uses the cache, with the means to send requests to its HTTP API.
 #[derive(Clone)]
 struct CacheClientPod {
     pod: ObjectKey,
@@ -105,12 +110,12 @@ impl CacheClientPod {
         };
 
         match self.http_client.http(&request).await? {
-            Ok(answer) if (200..300).contains(&answer.status) => Ok(Ok(answer.body)),
+            Ok(response) if (200..300).contains(&response.status) => Ok(Ok(response.body)),
             // The user's own program may be a good client without the HTTP API of the example.
-            Ok(answer) if answer.status == 404 => {
+            Ok(response) if response.status == 404 => {
                 Err(API.missing(&format!("{self} does not know {path}")))
             }
-            Ok(answer) => Ok(Err(format!("{self} answers {path} with {}", answer.status))),
+            Ok(response) => Ok(Err(format!("{self} answers {path} with {}", response.status))),
             Err(reason) => Ok(Err(format!("{self} does not answer: {reason}"))),
         }
     }
@@ -134,8 +139,9 @@ impl CacheClientPod {
 
     /// Sends a `GET` request and parses the JSON response. A failed request is a violation.
     async fn get<T: DeserializeOwned>(&self, path: &str) -> StepResult<T> {
-        let answer = self.request_json("GET", path, Limits::PATIENT).await?;
-        answer.map_err(|reason| {
+        // `PATIENT` are long timeouts, for a request whose answer matters more than its speed.
+        let response = self.request_json("GET", path, Limits::PATIENT).await?;
+        response.map_err(|reason| {
             Failure::violated(reason).titled(&format!("{self} does not answer a request"))
         })
     }
@@ -159,6 +165,7 @@ impl CacheClientPod {
             .await
     }
 
+    /// Reads the status of the connection to Redis once. It is ready if it meets `condition`.
     async fn poll_status(
         &self,
         condition: impl Fn(&ClientConnectionStatus) -> bool,
@@ -196,6 +203,7 @@ impl ScenarioStage {
         let clients = self.roles()?.clients.clone();
         let containers: Vec<ContainerId> = clients
             .into_iter()
+            // A client `ends` if it runs to completion, as a Job or an init container does.
             .filter(|client| !client.ends && client.id.workload.namespace == namespace)
             .map(|client| client.id)
             .collect();
@@ -245,15 +253,15 @@ async fn ready_clients(
             })
             .await?;
 
-        let role = roles.clients.iter().find(|role| role.id == container);
-        let address = role.and_then(|role| role.addresses.first());
+        let redis_client = roles.clients.iter().find(|client| client.id == container);
+        let redis_address = redis_client.and_then(|client| client.addresses.first());
         for pod in &pods {
             let ip = pod["status"]["podIP"].as_str().unwrap_or_default();
             clients.push(CacheClientPod {
                 pod: key_of(pod),
                 base_url: format!("http://{ip}:{port}"),
                 http_client: Arc::clone(&http_client),
-                address: address.map(|address| address.place.clone()),
+                address: redis_address.map(|address| address.place.clone()),
             });
         }
     }

@@ -1,4 +1,7 @@
 //! A step that checks how often the clients publish their cache hits and misses as metrics.
+//!
+//! A client is a pod that uses Redis as its cache. The step reads its `/metrics` until the time of
+//! publication changes. `METRICS` holds the names of the metrics that a client must have.
 
 use super::{CacheClientPod, cache_clients};
 use crate::{
@@ -17,7 +20,8 @@ use std::time::Duration;
 
 /// The metric that says when the client last published its statistics.
 const PUBLISHED_AT_METRIC: &str = "aikernel_cache_published_timestamp_seconds";
-/// How far the measured interval may be off. On two busy cores, a client can be delayed.
+/// How far the measured interval may differ from the expected one. On a machine with two busy
+/// cores, a client can be delayed.
 const TOLERANCE_SECONDS: f64 = 2.0;
 
 /// The samples of one response to `GET /metrics`.
@@ -59,35 +63,37 @@ impl Scrape {
 }
 
 /// Waits until the client publishes its statistics again, and returns the seconds since the
-/// previous time. Fails unless that is about `expected_seconds`, the setting at `place`.
+/// previous publication. Fails unless that is about `expected_seconds`. `setting_place` is the
+/// location of the setting for the interval.
 async fn measure_interval(
     client: &CacheClientPod,
     expected_seconds: u32,
-    place: Option<Place>,
+    setting_place: Option<Place>,
 ) -> StepResult<f64> {
     let scrape = Scrape::fetch(client).await?;
     check_has_all_metrics(client, &scrape)?;
-    let first = scrape.statistics();
+    let earlier = scrape.statistics();
 
-    // The next statistics must count this request, and the first cannot have counted it.
+    // Request any item. The later statistics must count this request, and the earlier ones cannot
+    // have counted it.
     client.get_item("resource", 0).await?;
     let timeout = Duration::from_secs_f64(f64::from(expected_seconds) + TOLERANCE_SECONDS);
-    let second = Until::within(timeout)
+    let later = Until::within(timeout)
         .every(Duration::from_millis(200))
-        .met(format!("{client} to publish its statistics again"), || poll_newer(client, &first))
+        .met(format!("{client} to publish its statistics again"), || poll_newer(client, &earlier))
         .await
-        .map_err(|failure: Failure| failure.pointing_to(place.clone()))?;
+        .map_err(|failure: Failure| failure.pointing_to(setting_place.clone()))?;
 
-    let interval = second.timestamp - first.timestamp;
+    let interval = later.timestamp - earlier.timestamp;
     if (interval - f64::from(expected_seconds)).abs() > TOLERANCE_SECONDS {
         return Err(Failure::violated(format!("{client} publishes them after {interval:.1} s"))
             .titled(&format!("{client} publishes its statistics only after {interval:.1} s"))
-            .pointing_to(place));
+            .pointing_to(setting_place));
     }
-    if second.requests <= first.requests {
+    if later.requests <= earlier.requests {
         return Err(Failure::violated(format!(
             "{client} publishes {} requests, and had {} before another one",
-            second.requests, first.requests
+            later.requests, earlier.requests
         )));
     }
     Ok(interval)
@@ -122,10 +128,10 @@ async fn poll_newer(
 #[then(expr = "the clients publish their statistics every {int} seconds")]
 async fn statistics_are_published_every(world: &mut World, seconds: u32) -> StepResult {
     let clients = cache_clients(world).await?;
-    let place = world.stage.place_of_cache_client_setting("PublishIntervalSeconds");
+    let setting_place = world.stage.place_of_cache_client_setting("PublishIntervalSeconds");
 
     let measurements =
-        clients.iter().map(|client| measure_interval(client, seconds, place.clone()));
+        clients.iter().map(|client| measure_interval(client, seconds, setting_place.clone()));
     let intervals = try_join_all(measurements).await?;
 
     let formatted: Vec<String> =

@@ -1,4 +1,8 @@
 //! Steps about clients whose Redis is missing or does not answer.
+//!
+//! A client is a pod that uses Redis as its cache. Its settings, such as `ConnectRetry` and
+//! `SyncTimeout`, are in its `appsettings.json`. A variant is a changed version of the manifests,
+//! such as a Kustomize overlay.
 
 use super::{
     CacheClientPod, ClientConnectionStatus, cache_clients, check_never_exited, ready_clients,
@@ -13,13 +17,16 @@ use cucumber::{then, when};
 use futures::future::try_join_all;
 use std::time::Duration;
 
-/// How much longer than its timeout a client may wait on two busy cores.
+/// How much longer than its timeout a client may wait. This allows for a machine with two busy
+/// cores.
 const TOLERANCE: Duration = Duration::from_secs(1);
 
 /// How long a client waited for a frozen Redis.
 struct MeasuredWaits {
+    /// The wait for an answer on an open connection.
     answer_ms: u64,
-    /// Only measured if `answer_ms` is as expected, and 0 otherwise.
+    /// The wait for a new connection. It is measured only if `answer_ms` is as expected, and is 0
+    /// otherwise.
     connection_ms: u64,
 }
 
@@ -39,13 +46,14 @@ async fn clients_are_started_alone(world: &mut World, variant: String) -> StepRe
 async fn redis_is_started_too(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
     world.stage.apply(&set.objects).await?;
+    // Without a limit, the wait lasts as long as the manifests allow.
     world.redis_becomes_ready(None).await
 }
 
 /// Each client must give up connecting after exactly this number of attempts and then answer
 /// without the cache.
 #[then(expr = "each client answers without Redis after {int} connection attempts")]
-async fn each_answers_without_redis(world: &mut World, attempts: u32) -> StepResult {
+async fn each_answers_without_redis(world: &mut World, expected_attempts: u32) -> StepResult {
     let retry_place = world.stage.place_of_cache_client_setting("ConnectRetry");
     let abort_place = world.stage.place_of_cache_client_setting("AbortOnConnectFail");
     let clients =
@@ -55,7 +63,7 @@ async fn each_answers_without_redis(world: &mut World, attempts: u32) -> StepRes
     let mut failures = Vec::new();
     for client in clients {
         let timeout = world.stage.default_timeout();
-        let result = client
+        let wait_result = client
             .wait_until(timeout, "go on without Redis", |status| status.gave_up_after > 0)
             .await;
 
@@ -65,15 +73,16 @@ async fn each_answers_without_redis(world: &mut World, attempts: u32) -> StepRes
                 .map_err(|failure| explain_exit(failure, abort_place.clone()))?;
         }
 
-        let status = result.map_err(|failure| failure.pointing_to(retry_place.clone()))?;
-        if status.gave_up_after != attempts {
+        let status = wait_result.map_err(|failure| failure.pointing_to(retry_place.clone()))?;
+        if status.gave_up_after != expected_attempts {
             let message = format!("{client} went on after {} attempts", status.gave_up_after);
             let failure = Failure::violated(message)
                 .pointing_to(retry_place.clone())
-                .fixed_by(format!("Set `ConnectRetry` to {attempts}."));
+                .fixed_by(format!("Set `ConnectRetry` to {expected_attempts}."));
             failures.push(failure);
         }
 
+        // Without Redis, the client must load any item from its own catalogue.
         let response = client.get_item("resource", 0).await?;
         if response.from_cache || response.text.is_empty() {
             return Err(Failure::broken(format!(
@@ -97,6 +106,7 @@ declare!(every_redis_is_frozen: InjectsFault);
 /// Pauses the processes of every Redis: connections stay open, but no command gets an answer.
 #[when("every Redis is frozen")]
 async fn every_redis_is_frozen(world: &mut World) -> StepResult {
+    // The `SurvivalRun` injects the fault. Its `view` is the last poll of all Redis and Sentinels.
     world
         .inject_with(Some(RedisFaultKind::Freeze.event()), async |run: &SurvivalRun| {
             let redis_members: Vec<_> =

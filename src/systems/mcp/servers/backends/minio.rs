@@ -1,4 +1,5 @@
-//! The backend of the `minio` server. Each tenant has an account at an S3-compatible object store.
+//! The backend of the example MCP server `minio`. Each tenant has an account at an S3-compatible
+//! object store, and the server's tool lists the buckets of that account.
 
 use super::{Backend, exposed};
 use crate::{base::time::written, systems::mcp::object_store::signature::S3Account};
@@ -107,6 +108,7 @@ impl MinioClient {
 
         let method = request.method().clone();
         let uri = request.uri().clone();
+        // `written` formats a time as `strftime` does.
         let now = written(SystemTime::now(), "%Y%m%dT%H%M%SZ");
         account.sign(&method, &uri, request.headers_mut(), &now)?;
         Ok(request)

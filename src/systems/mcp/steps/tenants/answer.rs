@@ -1,6 +1,8 @@
-//! Interprets the answers of tools, the logs of servers, and the JSON that servers store.
+//! Interprets the answers of MCP tools, the logs of MCP servers, and the JSON that they store in
+//! Redis for a tenant.
 //!
 //! The design documents prescribe no format for any of these, so the functions here are heuristics.
+//! `words` splits a text into lower-case words.
 
 use crate::{
     base::redact::names::{ANY, mentions},
@@ -16,7 +18,8 @@ pub(super) enum ExpectedAnswer {
     Text(String),
     /// The answer is always this value.
     Answer(Value),
-    /// The answer varies, and an unknown tenant gets an error.
+    /// Any answer that is no error. This is for a tool whose answer varies, and that gives an
+    /// unknown tenant an error.
     Success,
 }
 
@@ -32,8 +35,8 @@ impl ExpectedAnswer {
 
 /// Unwraps a tool's answer, and turns it into a refusal if it reports an error. Many tools return
 /// their errors as ordinary results, such as `{"success": false}`.
-pub(super) fn interpret(called: ToolCallResult) -> ToolCallResult {
-    let ToolCallResult::Done(answer) = called else { return called };
+pub(super) fn interpret(result: ToolCallResult) -> ToolCallResult {
+    let ToolCallResult::Done(answer) = result else { return result };
     let answer = unwrap_result(answer);
     if is_error(&answer) {
         ToolCallResult::Refused(as_text(&answer))
@@ -97,8 +100,8 @@ pub(super) fn as_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned)
 }
 
-/// Returns every scalar in the value, with the name of the field that holds it. A scalar outside
-/// any object gets `name`.
+/// Returns every scalar in the value, as pairs of the name of the field that holds it and the
+/// scalar. A scalar outside any object gets `name`, for which callers pass an empty text.
 pub(super) fn scalars<'a>(name: &'a str, value: &'a Value) -> Vec<(&'a str, &'a Value)> {
     match value {
         Value::Object(fields) => {
@@ -109,7 +112,7 @@ pub(super) fn scalars<'a>(name: &'a str, value: &'a Value) -> Vec<(&'a str, &'a 
     }
 }
 
-/// Whether the text is in the value, and not just as a part of a longer name.
+/// Whether a scalar in the value contains the text, and not just as a part of a longer name.
 pub(super) fn contains(value: &Value, text: &str) -> bool {
     scalars("", value).into_iter().any(|(_, scalar)| contains_whole_name(&as_text(scalar), text))
 }
@@ -129,7 +132,8 @@ fn is_name_letter(letter: char) -> bool {
     letter.is_alphanumeric() || matches!(letter, '_' | '-')
 }
 
-/// Whether the answer to a registration has more warning words than the server's usual answer.
+/// Whether the answer to a registration has more warning words than `usual`, the server's usual
+/// answer.
 pub(super) fn warns(answer: &Value, usual: &Value) -> bool {
     count_warning_words(answer) > count_warning_words(usual)
 }
@@ -186,7 +190,8 @@ pub(super) fn is_outage_warning(line: &str) -> bool {
 
 /// Whether a lower-case log line is about a tenant's database or object store, and not about Redis.
 fn is_about_backend(line: &str) -> bool {
-    // A bare `postgres` is no sign: each line may begin with the server's name, `mcp-postgres`.
+    // The word `postgres` alone proves nothing: each line may begin with the server's name,
+    // `mcp-postgres`.
     const BACKEND: &[&str] =
         &["5432", ":9000", "pool", "psycopg", "asyncpg", "to postgres", "to minio"];
     const REDIS: &[&str] = &["redis", "6379", "persist"];
@@ -196,8 +201,8 @@ fn is_about_backend(line: &str) -> bool {
 /// Describes the first argument of a registration that the stored JSON lacks or has changed.
 /// Returns `None` if all are stored.
 ///
-/// Fields may be renamed, nested or joined to a URL. The tenant's id need not be stored, because
-/// the key holds it.
+/// The server may rename or nest the fields, or join them to a URL. It need not store the tenant's
+/// id, because the Redis key holds that.
 pub(super) fn first_difference(tenant: &str, arguments: &Value, stored: &Value) -> Option<String> {
     scalars("", arguments)
         .into_iter()
@@ -229,8 +234,9 @@ fn argument_difference(name: &str, value: &Value, stored: &Value) -> Option<Stri
     Some(format!("{name} is missing"))
 }
 
-/// Whether the argument is a secret that is stored encrypted, as the document recommends.
+/// Whether the argument is a secret that is stored encrypted, as the design document recommends.
 fn is_encrypted_secret(name: &str, plain_text: &str, stored: &Value) -> bool {
+    // The name may suggest any kind of secret, or a connection string ("data source name").
     let is_secret = mentions(name, ANY) || words(name).iter().any(|word| word == "dsn");
     if !is_secret {
         return false;

@@ -1,7 +1,11 @@
-//! Starts the backend of a tenant: a real PostgreSQL or an object store, in a pod of the scenario.
+//! Starts the backend of a tenant of an MCP server: a real PostgreSQL or an object store, in a pod
+//! of the scenario.
 //!
-//! Also fills in placeholders such as `{host}` and `{password}` in a tool's arguments, so that a
-//! server can reach that backend.
+//! Each backend has a "marker": the name of its only table or bucket. The marker in a tool's answer
+//! shows which backend the server used.
+//!
+//! This file also fills in placeholders such as `{host}` and `{password}` in a tool's arguments, so
+//! that a server can reach the backend.
 
 use super::{BackendKey, TenantKey, TenantServer, TenantsState};
 use crate::{
@@ -18,7 +22,7 @@ use serde_json::{Map, Value, json};
 
 /// The user that backends run as. Any user but root would do.
 const UID: u32 = 70;
-/// Creates a database with one table and serves it without syncing. It allows many connections,
+/// Creates a database with one table and serves it without `fsync`. It allows many connections,
 /// because servers may open a full pool for each tenant.
 const POSTGRES_SCRIPT: &str = r#"
 umask 077
@@ -57,8 +61,8 @@ fn readiness_probe(kind: ServerKind) -> Value {
     probe
 }
 
-/// Turns a text into a valid name for a table or bucket. This marker shows in a tool's answer which
-/// backend the server used.
+/// Turns a text into a marker: a valid name for a table or bucket. A server that generates
+/// documents has neither, so its marker is the text itself.
 pub(super) fn marker(kind: ServerKind, text: &str) -> String {
     let separator = match kind {
         ServerKind::Postgres => "_",
@@ -186,7 +190,8 @@ fn minio_container(bucket: &str) -> Value {
             { "name": "MINIO_ROOT_PASSWORD", "value": PASSWORD },
             { "name": "HOME", "value": "/tmp" },
         ],
-        // Each folder is a bucket. A mount creates one without a shell, which a stand-in may lack.
+        // Each folder is a bucket. A mount creates the folder without a shell, which a program
+        // that runs in place of the image may lack.
         "volumeMounts": [
             { "name": "data", "mountPath": "/data" },
             { "name": "data", "mountPath": "/bucket", "subPath": bucket },
@@ -198,7 +203,7 @@ impl ScenarioStage {
     /// Starts a backend in the namespace of Redis and returns its address. The address is empty if
     /// this kind of server needs no backend.
     async fn start_backend(&mut self, kind: ServerKind, marker: &str) -> StepResult<String> {
-        let (role, mut container) = match kind {
+        let (backend_name, mut container) = match kind {
             ServerKind::PdfGenerator => return Ok(String::new()),
             ServerKind::Postgres => ("database", postgres_container(marker)),
             ServerKind::Minio => ("objects", minio_container(marker)),
@@ -209,8 +214,9 @@ impl ScenarioStage {
 
         let target = self.target().await?;
         let namespace = self.redis()?.workload.namespace;
-        let name = format!("{role}-{}", marker.replace('_', "-"));
+        let name = format!("{backend_name}-{}", marker.replace('_', "-"));
         let labels = json!({ "app": name });
+        // The backend plays a service outside the cluster, so no NetworkPolicy may block it.
         admit_to(target.as_ref(), &namespace, &name, &labels).await?;
 
         let mut pod = standalone_pod(&namespace, &name, &labels, UID, container);
@@ -219,7 +225,8 @@ impl ScenarioStage {
         let applied = target.apply(&[pod]).await?;
         self.also_applied(&applied);
 
-        self.require_program(&key, role)?;
+        // Fail early if the target has no program to run for the backend's image.
+        self.require_program(&key, backend_name)?;
         self.address_of(&key).await
     }
 }
@@ -234,13 +241,13 @@ pub(super) async fn tenant_values(
     tenant: &str,
     text: Option<&str>,
 ) -> StepResult<PlaceholderValues> {
-    let chosen = world
+    let chosen_marker = world
         .state
         .get::<TenantsState>()
         .chosen_markers
         .get(&server.tenant_key(tenant))
         .map(String::as_str);
-    let text = marker(server.kind, chosen.or(text).unwrap_or(DEFAULT_TEXT));
+    let text = marker(server.kind, chosen_marker.or(text).unwrap_or(DEFAULT_TEXT));
 
     let key = BackendKey { server: server.name.clone(), marker: text.clone() };
     let host = match world.state.get::<TenantsState>().backends.get(&key) {

@@ -1,5 +1,9 @@
-//! Steps that call a server's tools for a tenant and check the answers. Further steps check the
-//! server's log, and its answer to a plain HTTP request.
+//! Steps that call an MCP server's tools for a tenant and check the answers. Further steps check
+//! the server's log, and its answer to a plain HTTP request.
+//!
+//! A tenant's backend is its database or object store. Its marker is the table, bucket or text by
+//! which that backend is recognised in an answer. A call ends as `Done` with an answer, as
+//! `Refused` with an error, or as `Unreached` if no MCP session could be opened.
 
 use super::{
     TenantServer, TenantsState,
@@ -23,8 +27,8 @@ use std::{slice, time::Duration};
 const LOG_TIMEOUT: Duration = Duration::from_secs(10);
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Calls a tool once, and records the call in the timeline. Only the attempt to open a session is
-/// retried.
+/// Calls a tool once, and records the call in the timeline of the scenario's evidence. Only the
+/// attempt to open a session is retried.
 pub(super) async fn invoke(
     world: &mut World,
     server: &TenantServer,
@@ -64,8 +68,8 @@ async fn poll_tool(
     }
 }
 
-/// Calls the tool that works only for a known tenant. The call does not say where the tenant's
-/// backend is, so the server must know that from the registration.
+/// Calls the server's tool that works only for a known tenant. The arguments hold no usable address
+/// of the tenant's backend, so the server must know that address from the registration.
 pub(super) async fn call_for(
     world: &mut World,
     server: &TenantServer,
@@ -127,8 +131,8 @@ async fn the_server_works_as_before(
     Failure::all(failures)
 }
 
-/// Returns the failure for a tenant that no longer works. The volume is to blame only if Redis has
-/// lost the key.
+/// Returns the failure for a tenant that no longer works. It blames the persistence of Redis only
+/// if Redis has lost the tenant's key, and otherwise the server's code.
 async fn lost_tenant_failure(
     world: &mut World,
     server: &TenantServer,
@@ -140,7 +144,8 @@ async fn lost_tenant_failure(
     let message = format!("{title}: {reason}");
 
     let stored = world.stored_tenant(server, tenant).await;
-    if matches!(stored, Ok(None)) {
+    let redis_lacks_key = matches!(stored, Ok(None));
+    if redis_lacks_key {
         let failure = Failure::violated(message)
             .titled(&title)
             .titled(&format!("{title}, and Redis does not have its key"));
@@ -165,11 +170,13 @@ async fn the_server_answers_with_the_text(
     let servers = running_servers(world, &server).await?;
     let mut failures = Vec::new();
     for server in &servers {
-        let called = call_for(world, server, &tenant).await?;
-        if let ToolCallResult::Done(answer) = &called {
+        let result = call_for(world, server, &tenant).await?;
+        if let ToolCallResult::Done(answer) = &result {
             if contains(answer, &marker(server.kind, &text)) {
                 continue;
             }
+            // An answer without any marker proves nothing. Skip the scenario, and ask the user to
+            // name a suitable tool in the config file.
             if !shows_any_backend(world, answer) {
                 let call = server.invocation(ToolPurpose::Call)?;
                 let problem = format!(
@@ -181,15 +188,11 @@ async fn the_server_answers_with_the_text(
         }
 
         // The server is not to blame if the tenant is in a variable whose name was only a guess.
-        if world
-            .state
-            .get::<TenantsState>()
-            .in_guessed_variable
-            .contains(&server.tenant_key(&tenant))
-        {
+        let guessed_tenants = &world.state.get::<TenantsState>().in_guessed_variable;
+        if guessed_tenants.contains(&server.tenant_key(&tenant)) {
             return Err(unknown_environment(&servers)?);
         }
-        failures.push(wrong_settings_failure(server, &tenant, &text, &called));
+        failures.push(wrong_settings_failure(server, &tenant, &text, &result));
     }
     Failure::all(failures)
 }
@@ -205,16 +208,16 @@ fn wrong_settings_failure(
     server: &TenantServer,
     tenant: &str,
     text: &str,
-    called: &ToolCallResult,
+    result: &ToolCallResult,
 ) -> Failure {
-    let instead = match called {
+    let behaviour = match result {
         ToolCallResult::Done(_) => "uses other settings for",
         _ => "does not serve",
     };
     server
-        .violation(format!("{server} does not use the settings {text:?} for {tenant:?}: {called}"))
+        .violation(format!("{server} does not use the settings {text:?} for {tenant:?}: {result}"))
         .titled(&format!("{server} does not use the expected settings for {tenant:?}"))
-        .titled(&format!("{server} {instead} {tenant:?}, expected the settings {text:?}"))
+        .titled(&format!("{server} {behaviour} {tenant:?}, expected the settings {text:?}"))
 }
 
 /// Calls the server's tool for this tenant. The server must answer with an error. Unsafe fix: Let
@@ -228,10 +231,11 @@ pub(super) async fn the_server_knows_no_tenant(
 ) -> StepResult {
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
-        let called = call_for(world, &server, &tenant).await?;
-        record_tenant(world, &server, &tenant, matches!(called, ToolCallResult::Done(_)));
+        let result = call_for(world, &server, &tenant).await?;
+        let is_kept = matches!(result, ToolCallResult::Done(_));
+        record_tenant(world, &server, &tenant, is_kept);
 
-        match called {
+        match result {
             ToolCallResult::Refused(reason) => world.stage.note(format!("{server} says: {reason}")),
             ToolCallResult::Done(answer) => {
                 failures.push(still_works_failure(world, &server, &tenant, &answer).await);
@@ -247,8 +251,8 @@ pub(super) async fn the_server_knows_no_tenant(
     Failure::all(failures)
 }
 
-/// Returns the failure for a tenant that works but should be unknown. The volume is to blame only
-/// if Redis has kept the key.
+/// Returns the failure for a tenant that works but should be unknown. It blames the server's code
+/// if Redis does not have the tenant's key, and otherwise points to the volume of Redis.
 async fn still_works_failure(
     world: &mut World,
     server: &TenantServer,
@@ -259,7 +263,8 @@ async fn still_works_failure(
     let message = format!("{server} still works for {tenant:?}: {answer}");
 
     let stored = world.stored_tenant(server, tenant).await;
-    if matches!(stored, Ok(None)) {
+    let redis_lacks_key = matches!(stored, Ok(None));
+    if redis_lacks_key {
         return server
             .violation(message)
             .titled(&title)
@@ -282,6 +287,7 @@ async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> S
     for server in running_servers(world, &server).await? {
         let target = world.stage.target().await?;
         let container = world.stage.server_container(&server).await?;
+        // Skip the part of the log from before Redis was stopped.
         let offset =
             world.state.get::<TenantsState>().log_lengths.get(&container).copied().unwrap_or(0);
 
@@ -303,7 +309,8 @@ async fn poll_for_warning(
     container: &ContainerRef,
     offset: usize,
 ) -> StepResult<Look<String>> {
-    let whole_log = target.logs(container, false).await?;
+    let of_previous_instance = false;
+    let whole_log = target.logs(container, of_previous_instance).await?;
     let log = String::from_utf8_lossy(whole_log.get(offset..).unwrap_or(&whole_log));
 
     let warning = log.lines().find(|line| is_outage_warning(line));

@@ -1,4 +1,4 @@
-//! Steps about the environment variables by which servers find Redis.
+//! Steps about the environment variables by which MCP servers find Redis.
 //!
 //! For a Service named `redis`, Kubernetes sets `REDIS_PORT=tcp://…` in each pod of the namespace
 //! (a "service link"). A server that expects a number there may crash.
@@ -50,7 +50,8 @@ impl ScenarioStage {
     }
 }
 
-/// Whether Kubernetes gives the workload's pods the variables of a Service named `redis`.
+/// Whether Kubernetes gives the workload's pods the variables of a Service named `redis` in this
+/// namespace.
 fn gets_redis_link(set: &ManifestSet, workload: &Workload<'_>, namespace: &str) -> bool {
     let key =
         ObjectKey { kind: "Service".into(), namespace: namespace.to_owned(), name: "redis".into() };
@@ -75,15 +76,15 @@ fn sets_own_port(set: &ManifestSet, workload: &Workload<'_>) -> bool {
 /// `enableServiceLinks: false` for its pod.
 #[then("no server depends on the default of REDIS_PORT")]
 async fn no_server_gets_the_injected_port(world: &mut World) -> StepResult {
+    let servers = world.stage.configured_servers()?;
     let mut failures = Vec::new();
-    for server in
-        world.stage.configured_servers()?.iter().filter(|server| server.database.is_some())
-    {
+    for server in servers.iter().filter(|server| server.database.is_some()) {
         let key = server.workload.key();
         let Some(InjectedPort { message, place }) = world.stage.injected_port(&key)? else {
             continue;
         };
-        let name = match SERVERS.iter().find(|(_, port, _)| server.ports.contains(port)) {
+        let documented = SERVERS.iter().find(|(_name, port, _db)| server.ports.contains(port));
+        let name = match documented {
             Some((documented_name, ..)) => *documented_name,
             None => server.workload.name(),
         };
@@ -105,7 +106,7 @@ async fn no_server_gets_the_injected_port(world: &mut World) -> StepResult {
 /// waits until Redis is ready.
 async fn apply_with_changes(
     world: &mut World,
-    removed: &[&str],
+    removed_variables: &[&str],
     change_pod_spec: impl Fn(&mut Value),
 ) -> StepResult {
     let original = world.stage.set()?;
@@ -117,11 +118,11 @@ async fn apply_with_changes(
             continue;
         };
 
-        if !removed.is_empty() {
+        if !removed_variables.is_empty() {
             for container in workload.containers().filter(|container| !container.init) {
-                if let Some(changed) = object.json.pointer_mut(&container.pointer) {
-                    changed["env"] = env_without(&original, &container, removed);
-                    changed["envFrom"] = json!([]);
+                if let Some(container_json) = object.json.pointer_mut(&container.pointer) {
+                    container_json["env"] = env_without(&original, &container, removed_variables);
+                    container_json["envFrom"] = json!([]);
                 }
             }
         }
@@ -132,15 +133,16 @@ async fn apply_with_changes(
 
     world.stage.replace_set(Arc::new(set.clone()));
     world.stage.apply(&set.objects).await?;
+    // Without a limit, the wait lasts as long as the manifests allow.
     world.redis_becomes_ready(None).await
 }
 
 /// Returns an `env` list that replaces the container's `env` and `envFrom`, without the removed
 /// variables.
 ///
-/// Redis may use the same ConfigMap or Secret, so these stay unchanged. Instead, `envFrom` becomes
-/// references to single keys.
-fn env_without(set: &ManifestSet, container: &Container<'_>, removed: &[&str]) -> Value {
+/// Redis may use the same ConfigMap or Secret as the server, so the variables cannot be removed
+/// there. Instead, each variable from `envFrom` becomes an `env` entry that refers to a single key.
+fn env_without(set: &ManifestSet, container: &Container<'_>, removed_variables: &[&str]) -> Value {
     let own_entries = list(container.json, "/env");
 
     let mut entries = Vec::new();
@@ -157,7 +159,7 @@ fn env_without(set: &ManifestSet, container: &Container<'_>, removed: &[&str]) -
     }
     entries.extend_from_slice(own_entries);
 
-    for name in removed {
+    for name in removed_variables {
         entries.retain(|entry| entry["name"] != *name);
     }
     Value::Array(entries)
@@ -170,8 +172,10 @@ enum ServiceLinkMode {
     Disabled,
 }
 
-/// Applies the manifests without each variable of the servers whose default fits this Redis.
+/// Applies the manifests, after removing from the servers each Redis variable whose default fits
+/// this Redis.
 async fn apply_with_defaults(world: &mut World, service_links: ServiceLinkMode) -> StepResult {
+    // Load the manifests themselves (`.`), and not a variant of them.
     world.stage.take_set(".").await?;
     let redis = world.stage.redis()?.role;
     let service = redis.server.services.iter().find(|service| service.key.name == "redis");

@@ -1,6 +1,9 @@
 //! Steps about the tenants of any MCP server.
 //!
-//! They judge only by what can be observed: keys in Redis, and tool calls that work. This file
+//! A tenant is a customer that is registered with a server. Its backend is the database or object
+//! store that the server uses for it.
+//!
+//! The steps judge only by what can be observed: keys in Redis, and tool calls that work. This file
 //! holds the state that the steps of one scenario share.
 
 mod answer;
@@ -55,7 +58,8 @@ pub(super) struct TenantsState {
     log_lengths: BTreeMap<ContainerRef, usize>,
     /// The status of the last plain HTTP request.
     last_http_status: Option<u16>,
-    /// The workload that was made from the template without a runbook.
+    /// The workload of the server that a step made from the project's manifest template, and not by
+    /// running the commands of a runbook.
     pub(super) from_template: Option<ObjectKey>,
 }
 
