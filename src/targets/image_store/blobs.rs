@@ -1,6 +1,6 @@
-//! The blobs in the cache: manifests, configurations and layers, each in a file that is named by
-//! its digest. A blob is hashed while it is written to a temporary file, and is renamed at the end,
-//! so the cache never has a partial blob.
+//! The blobs in the cache of container images: manifests, configurations and layers, each in a file
+//! that is named by its digest. A blob is hashed while it is written to a temporary file, and is
+//! renamed at the end, so the cache never has a partial blob.
 
 use super::{digest::Digest, lock, manifest::Descriptor};
 use sha2::{Digest as _, Sha256};
@@ -55,8 +55,8 @@ impl Blobs<'_> {
         fs::metadata(self.path(&blob.digest)).is_ok_and(|file| file.len() == blob.size)
     }
 
-    /// Whether the blob's file exists and has the right digest. A cache may have been restored from
-    /// an archive.
+    /// Whether the blob's file exists and has the right digest. The content cannot be taken on
+    /// trust, because a cache may have been restored from an archive.
     pub(super) fn is_intact(&self, digest: &Digest) -> bool {
         let Ok(mut file) = File::open(self.path(digest)) else { return false };
         let mut hasher = Sha256::new();
@@ -117,7 +117,8 @@ impl Blobs<'_> {
 
     /// Stores a blob whose digest and size are not known beforehand.
     pub(super) fn add(&self, content: impl Read) -> io::Result<StoredBlob> {
-        let ReceivedBlob { file, digest, size } = match self.receive(content, u64::MAX, |_| ()) {
+        let max_size = u64::MAX;
+        let ReceivedBlob { file, digest, size } = match self.receive(content, max_size, |_| ()) {
             Ok(received) => received,
             Err(BlobError::Read(error) | BlobError::Write(error)) => return Err(error),
             Err(BlobError::Damaged(reason)) => return Err(io::Error::other(reason)),
@@ -164,9 +165,9 @@ impl ReceivedBlob {
     fn verify(&self, expected: &Descriptor) -> Result<(), BlobError> {
         if self.size != expected.size {
             // A blob that is too large was not read to its end, so its real size is unknown.
-            let more = if self.size > expected.size { "more than " } else { "" };
+            let more_than = if self.size > expected.size { "more than " } else { "" };
             return Err(BlobError::Damaged(format!(
-                "{} has {more}{} bytes instead of {}",
+                "{} has {more_than}{} bytes instead of {}",
                 expected.digest,
                 self.size.min(expected.size),
                 expected.size

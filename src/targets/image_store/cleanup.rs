@@ -1,4 +1,8 @@
-//! Lists and removes the images in the cache. An image that is in use is never removed.
+//! Lists and removes the container images in the cache. An image that is in use is never removed.
+//!
+//! The cache has a record for each image name, which points to a manifest. Manifests,
+//! configurations and layers are stored as blobs, and a tree is the unpacked file system of an
+//! image.
 
 use super::{
     Store, digest::Digest, lock, reference::CheckedImageRef, store::ImageRecord,

@@ -1,5 +1,5 @@
-//! Decompresses layers that use gzip or Zstandard. The format is detected from the first bytes,
-//! because media types are not always right.
+//! Decompresses image layers that use gzip or Zstandard. The format is detected from the first
+//! bytes, because media types are not always right.
 
 use flate2::bufread::MultiGzDecoder;
 use ruzstd::decoding::{
@@ -21,7 +21,8 @@ pub(super) fn decompressed<'a>(mut layer: impl BufRead + 'a) -> io::Result<Box<d
     })
 }
 
-/// Decodes a series of Zstandard frames. Tools that allow reading a part of a layer write many.
+/// Decodes a series of Zstandard frames. A layer has many frames if the tool that wrote it allows
+/// reading only a part of the layer.
 struct ZstdFrames<R> {
     layer: R,
     decoder: FrameDecoder,

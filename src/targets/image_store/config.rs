@@ -50,8 +50,8 @@ impl Config {
     /// Parses a configuration blob. Also returns the platform that the image was built for, if the
     /// blob names one.
     pub(super) fn parse(bytes: &[u8]) -> Result<(Self, Option<Platform>), serde_json::Error> {
-        let file: File = serde_json::from_slice(bytes)?;
-        let raw = file.config.unwrap_or_default();
+        let config_blob: File = serde_json::from_slice(bytes)?;
+        let raw = config_blob.config.unwrap_or_default();
 
         let variables = raw.env.unwrap_or_default();
         let working_dir = raw.working_dir.filter(|directory| !directory.is_empty());
@@ -65,8 +65,8 @@ impl Config {
             stop_signal: raw.stop_signal.filter(|signal| !signal.is_empty()),
         };
 
-        let names_platform = !file.platform.architecture.is_empty();
-        Ok((config, names_platform.then_some(file.platform)))
+        let names_platform = !config_blob.platform.architecture.is_empty();
+        Ok((config, names_platform.then_some(config_blob.platform)))
     }
 }
 

@@ -1,5 +1,8 @@
-//! Sends single HTTP requests to a registry and to the hosts that it names, and turns their
+//! Sends single HTTP requests to an image registry and to the hosts that it names, and turns their
 //! failures into an [`ImageError`]. Redirects and logins are left to the caller.
+//!
+//! Some errors count as an outage: the registry is unavailable for now. After an outage, a cached
+//! image or another substitute may run in place of the requested one.
 
 use super::{
     ImageError, proxy,
@@ -27,7 +30,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 const MAX_ERROR_BODY_BYTES: u64 = 1 << 16;
 const MAX_ERROR_CODE_LENGTH: usize = 40;
 
-/// So many bytes give a line of 64 characters in Base64.
+/// This many bytes give a line of 64 characters in Base64.
 const BYTES_PER_PEM_LINE: usize = 48;
 
 /// An HTTP client for the pull of one image. Its errors name the registry and the image.
@@ -56,21 +59,23 @@ impl RegistryConnection {
         endpoint: &RepositoryEndpoint,
         reference: &CheckedImageRef,
     ) -> Result<Self, ImageError> {
-        // This machine is never behind a proxy, nor is a mirror without encryption.
+        // No proxy is used for a registry on this machine, or for a mirror without encryption.
         let bypasses_proxy = endpoint.origin.strip_prefix("https://").is_none_or(is_loopback);
 
         let tls_config = TlsConfig::builder()
             .unversioned_rustls_crypto_provider(crate::base::tls::provider())
             .root_certs(RootCerts::from(trusted_certificates(registries)?))
             .build();
+        let connect_timeout = registries.connect;
+        let read_timeout = registries.silence;
         let config = Agent::config_builder()
             .tls_config(tls_config)
             // Each request chooses its own proxy.
             .proxy(None)
-            .timeout_resolve(Some(registries.connect))
-            .timeout_connect(Some(registries.connect))
-            .timeout_per_read(Some(registries.silence))
-            .timeout_per_write(Some(registries.silence))
+            .timeout_resolve(Some(connect_timeout))
+            .timeout_connect(Some(connect_timeout))
+            .timeout_per_read(Some(read_timeout))
+            .timeout_per_write(Some(read_timeout))
             .http_status_as_error(false)
             .max_redirects(0)
             // Digests cover the stored bytes, so the server must not encode them for transport.
@@ -82,7 +87,7 @@ impl RegistryConnection {
             agent: config.into(),
             host: endpoint.host.clone(),
             reference: reference.to_string(),
-            read_timeout: registries.silence,
+            read_timeout,
             bypasses_proxy,
         })
     }
@@ -160,7 +165,8 @@ impl RegistryConnection {
         }
     }
 
-    /// Returns the error for a response whose status is not a success.
+    /// Returns the error for a response whose status is not a success. `has_login` says whether the
+    /// user's credentials were found and sent.
     pub(super) fn status_error(&self, mut response: Response<Body>, has_login: bool) -> ImageError {
         let host = self.host.clone();
         let reference = self.reference.clone();
@@ -168,6 +174,7 @@ impl RegistryConnection {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 ImageError::Login { host, reference, known: has_login }
             }
+            // `near` lists similar tags, which the caller may add.
             StatusCode::NOT_FOUND => ImageError::Unknown { host, reference, near: Vec::new() },
             StatusCode::TOO_MANY_REQUESTS => ImageError::Limit { host, known: has_login },
             status => ImageError::Status {

@@ -1,5 +1,8 @@
 //! Copies images from the Docker on this machine into the cache, such as those that were built
 //! here. It runs the `docker` client, because that knows how to reach the daemon.
+//!
+//! Docker may also hold stand-ins: images that were built from programs of this machine, under the
+//! name of the image that they replace. A stand-in is never taken for the real image.
 
 use super::{ImageError, Store, digest::Digest, reference::CheckedImageRef, store::ImageRecord};
 use serde_json::Value;
@@ -16,9 +19,10 @@ use std::{
 /// the image that the stand-in replaces.
 pub const STANDS_FOR: &str = "redis-conformance.io/stands-for";
 
-/// The daemon may first have to start, or to wake its virtual machine.
+/// The timeout for `docker image inspect`. The daemon may first have to start, or to wake its
+/// virtual machine.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// An image may have gigabytes.
+/// The timeout for `docker image save`. An image may have gigabytes.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How clients say that there is no such image. The second text is Podman's.
@@ -100,6 +104,7 @@ impl Docker {
         if Self::describes_stand_in(&name, &description) {
             return None;
         }
+        // `docker image inspect` prints a list, with one item for each image.
         description[0]["Id"].as_str().map(str::to_owned)
     }
 
@@ -250,8 +255,9 @@ impl Store {
             return Err(docker_error(&name, "its description has no id".to_owned()));
         };
         let record_file = self.record_file(&name);
-        let cached = self.read_record(&record_file);
-        if cached.is_some_and(|record| record.is_saved && record.digest == id) {
+        let cached_record = self.read_record(&record_file);
+        // `is_saved` marks an image that came from `docker save`, and not from a registry.
+        if cached_record.is_some_and(|record| record.is_saved && record.digest == id) {
             return Ok(DockerLookup::Taken);
         }
         self.copy_from_docker(docker, &name, id, &record_file)

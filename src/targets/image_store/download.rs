@@ -1,4 +1,5 @@
-//! Downloads one blob, and resumes at the same offset when the connection breaks.
+//! Downloads one blob (a layer or the configuration of an image) from a registry, and resumes at
+//! the same offset when the connection breaks.
 
 use super::{
     ImageError,
@@ -67,7 +68,7 @@ impl<'a> Download<'a> {
             // A response without `Content-Length` ends without an error when it is cut off.
             Ok(length) => *length == 0 && self.received < self.blob.size,
             Err(ImageError::Interrupted { .. }) => true,
-            // A host that has sent nothing yet is down, and is waited for only once.
+            // If the host has sent nothing yet, it is down, and a second timeout would not help.
             Err(ImageError::Silent { .. } | ImageError::Unreachable { .. }) => self.received > 0,
             Err(_) => false,
         }

@@ -30,7 +30,8 @@ impl Store {
         self.remove_leftovers().map_err(cache_error)?;
         let lock = lock::shared(&self.lock_file()).map_err(cache_error)?;
 
-        // The first attempt removes damaged layers, and the second one pulls them.
+        // If the first attempt finds damaged layers, it removes them, and the second pulls them
+        // again.
         for _ in 0..2 {
             let record = self.resolve(&reference, policy, registries, progress)?.record;
             let manifest = self.manifest(&record.manifest).map_err(cache_error)?;
@@ -70,16 +71,18 @@ impl DownloadedImage {
     /// Writes an archive for `docker load`.
     #[cfg(feature = "kube")]
     pub(crate) fn save(&self, file: impl io::Write) -> io::Result<()> {
+        // Add the configuration and the layers.
         let mut archive = tar::Builder::new(file);
-        let mut names = Vec::new();
+        let mut entry_names = Vec::new();
         for (number, path) in self.blob_paths().enumerate() {
             let name = format!("blob-{number}");
             archive.append_path_with_name(path, &name)?;
-            names.push(name);
+            entry_names.push(name);
         }
 
-        let config_name = &names[0];
-        let layer_names = &names[1..];
+        // Add the `manifest.json` that says which entry is which.
+        let config_name = &entry_names[0];
+        let layer_names = &entry_names[1..];
         let manifest = serde_json::json!([{
             "Config": config_name,
             "RepoTags": [self.record.reference],

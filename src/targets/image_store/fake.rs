@@ -1,5 +1,5 @@
-//! A fake registry for tests of failures and token logins. It listens on the loopback address,
-//! serves the content that a test gives it, and records the requests.
+//! A fake image registry for tests of failures and token logins. It listens on the loopback
+//! address, serves the content that a test gives it, and records the requests.
 
 use super::{digest::Digest, manifest::Platform};
 use serde_json::{Value, json};
@@ -21,8 +21,8 @@ pub(super) struct RecordedRequest {
     pub(super) headers: BTreeMap<String, String>,
 }
 
-/// A response: the status, the headers and the body. With a header named `Silence`, the connection
-/// stays open after the body.
+/// A response: the status, the headers and the body. A header named `Silence` makes the registry
+/// keep the connection open after the body, without sending more.
 pub(super) type FakeResponse = (u16, Vec<(&'static str, String)>, Vec<u8>);
 
 /// Returns a response for a request, or `None` to let the registry respond as usual.
@@ -76,8 +76,8 @@ impl FakeRegistry {
     pub(super) fn push_manifest(&self, name: &str, tag: &str, manifest: &Value) -> Digest {
         let text = manifest.to_string();
         let digest = Digest::from_content(text.as_bytes());
-        for version in [tag, &digest.to_string()] {
-            self.serve(&format!("/v2/{name}/manifests/{version}"), text.as_bytes());
+        for tag_or_digest in [tag, &digest.to_string()] {
+            self.serve(&format!("/v2/{name}/manifests/{tag_or_digest}"), text.as_bytes());
         }
         digest
     }
@@ -174,7 +174,7 @@ fn read_request(stream: &TcpStream) -> RecordedRequest {
 /// Paths are written unchecked, so that tests can use invalid ones.
 pub(super) fn layer(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
     let mut archive = Builder::new(Vec::new());
-    for (path, kind, text) in entries {
+    for (path, kind, content_or_target) in entries {
         let mut header = Header::new_gnu();
         header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
         header.set_entry_type(*kind);
@@ -185,9 +185,10 @@ pub(super) fn layer(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
 
         let is_link = matches!(kind, EntryType::Symlink | EntryType::Link);
         if is_link {
-            header.as_old_mut().linkname[..text.len()].copy_from_slice(text.as_bytes());
+            header.as_old_mut().linkname[..content_or_target.len()]
+                .copy_from_slice(content_or_target.as_bytes());
         }
-        let content = if is_link { "" } else { text };
+        let content = if is_link { "" } else { content_or_target };
         header.set_size(content.len() as u64);
         header.set_cksum();
         archive.append(&header, content.as_bytes()).unwrap();

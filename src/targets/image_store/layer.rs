@@ -1,5 +1,6 @@
 //! Unpacks one layer of an image: reads its tar archive, checks it against size limits, and passes
-//! each entry to a [`TreeWriter`], which writes the files.
+//! each entry to a [`TreeWriter`], which writes the files. The tree is the image's root file
+//! system.
 //!
 //! Extended attributes are left out. An overlay file system uses some of them for its own state,
 //! and a hostile image could set those.
@@ -44,7 +45,8 @@ pub(super) struct UnpackLimits {
 
 impl Default for UnpackLimits {
     fn default() -> Self {
-        Self { entries: 1_000_000, bytes: 20 << 30, bytes_per_file: 8 << 30 }
+        const GIB: u64 = 1 << 30;
+        Self { entries: 1_000_000, bytes: 20 * GIB, bytes_per_file: 8 * GIB }
     }
 }
 
@@ -75,12 +77,14 @@ pub(super) fn unpack(
     let mut entries = archive.entries()?;
 
     loop {
+        // Limit how much may be read for the headers of the next entry.
         allowance.set(MAX_HEADER_BYTES);
         let Some(entry) = entries.next() else { return Ok(()) };
         let mut entry = entry?;
         let name = printable_path(&entry.path_bytes());
         remaining.consume(&name, entry.size())?;
 
+        // The size has passed the limits, so the content may be read too.
         allowance.set(entry.size().saturating_add(MAX_HEADER_BYTES));
         let with_name = |error: io::Error| io::Error::new(error.kind(), format!("{name}: {error}"));
         apply_entry(&mut entry, tree).map_err(with_name)?;
@@ -89,18 +93,19 @@ pub(super) fn unpack(
     }
 }
 
+/// Writes one entry of the archive to the tree, or removes what it hides if it is a whiteout.
 fn apply_entry(entry: &mut Entry<'_, impl Read>, tree: &mut TreeWriter) -> io::Result<()> {
     let path = relative_path(&entry.path_bytes())?;
     let name = path.file_name().unwrap_or_default().as_bytes();
     if name == OPAQUE_WHITEOUT {
         return tree.make_opaque(path.parent().unwrap_or(Path::new("")));
     }
-    if let Some(hidden) = name.strip_prefix(WHITEOUT_PREFIX) {
-        return match hidden {
+    if let Some(hidden_name) = name.strip_prefix(WHITEOUT_PREFIX) {
+        return match hidden_name {
             b"" | b"." | b".." => Err(io::Error::other("it hides no name")),
-            // A storage driver has kept its own metadata under such names.
-            _ if hidden.starts_with(WHITEOUT_PREFIX) => Ok(()),
-            _ => tree.white_out(&path.with_file_name(OsStr::from_bytes(hidden))),
+            // A storage driver has kept its own metadata under names that begin with `.wh..wh.`.
+            _ if hidden_name.starts_with(WHITEOUT_PREFIX) => Ok(()),
+            _ => tree.white_out(&path.with_file_name(OsStr::from_bytes(hidden_name))),
         };
     }
 

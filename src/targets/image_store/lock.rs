@@ -1,4 +1,5 @@
-//! File locks between processes. The kernel releases them when a process exits or is killed.
+//! File locks between the processes that share the image cache. The kernel releases them when a
+//! process exits or is killed.
 
 use nix::{
     errno::Errno,
@@ -10,8 +11,8 @@ use std::{
     path::Path,
 };
 
-/// A lock that is released explicitly on drop. Closing the file would not be enough: a child
-/// process that another thread is starting has the file open until `exec`.
+/// A lock that unlocks its file explicitly when it is dropped. Closing the file would not be
+/// enough: a child process that another thread is starting has the file open until `exec`.
 pub(super) type Lock = Flock<File>;
 
 /// Takes a shared lock on `file`. Blocks while there is an exclusive one.

@@ -1,5 +1,5 @@
-//! Logs in to a registry: answers its `WWW-Authenticate` challenge with a password or a token.
-//! The credentials are those of `docker login` or `podman login`, and are never printed.
+//! Logs in to an image registry: answers its `WWW-Authenticate` challenge with a password or a
+//! token. The credentials are those of `docker login` or `podman login`, and are never printed.
 
 use super::{
     ImageError,
@@ -133,9 +133,10 @@ impl RegistryLogin {
         let (scheme, rest) = realm.split_once("://").unwrap_or_default();
         let host = rest.split(['/', '?']).next().unwrap_or_default();
         let realm_origin = format!("{scheme}://{host}");
-        let may_get_login =
+        // Without TLS, the login may go only to this machine or to the registry's own address.
+        let may_send_login =
             scheme == "https" || is_loopback(host) || endpoint.origin == realm_origin;
-        if self.has_credential() && !may_get_login {
+        if self.has_credential() && !may_send_login {
             return Err(connection.unreachable_error("it wants the login sent without encryption"));
         }
 
@@ -165,12 +166,13 @@ impl RegistryLogin {
         let separator = if realm.contains('?') { '&' } else { '?' };
         let url = format!("{realm}{separator}{}", encode_query(query));
 
-        let basic = self.basic_authorization();
-        let authorization_for =
-            |url: &str| if has_origin(url, realm_origin) { basic.as_deref() } else { None };
-        let last =
+        let basic_authorization_header = self.basic_authorization();
+        let authorization_for = |url: &str| {
+            if has_origin(url, realm_origin) { basic_authorization_header.as_deref() } else { None }
+        };
+        let final_response =
             follow_redirects(connection, Method::Get, &url, "application/json", authorization_for)?;
-        Ok(last.response)
+        Ok(final_response.response)
     }
 }
 

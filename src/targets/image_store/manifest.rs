@@ -1,7 +1,8 @@
 //! Parses the manifests and indexes that registries send, and chooses the image for a platform.
 //!
 //! A manifest lists the configuration and the layers of one image. An index lists the manifests of
-//! the same image for several platforms.
+//! the same image for several platforms. Both are defined by OCI, and have nothing to do with
+//! Kubernetes manifests.
 
 use super::digest::Digest;
 use serde::Deserialize;
@@ -90,7 +91,7 @@ impl ManifestOrIndex {
 /// Whether a configuration of this media type belongs to a container image, and not to another
 /// artifact such as a Helm chart.
 fn is_image_config(media_type: &str) -> bool {
-    // A Docker of 2016 wrote `application/octet-stream`.
+    // In 2016, Docker wrote `application/octet-stream`.
     matches!(media_type, "" | "application/octet-stream") || media_type.contains("image")
 }
 
@@ -163,7 +164,7 @@ pub(super) fn choose_image<'a>(
 fn rank(image: &Descriptor, machine: &Platform) -> Option<u32> {
     match &image.platform {
         Some(platform) => machine.variant_distance(platform),
-        // This is the last resort. The image's configuration will name its platform.
+        // An entry without a platform is the last resort. Its configuration will name the platform.
         None => Some(u32::MAX),
     }
 }

@@ -1,5 +1,8 @@
 //! Pulls an image into the cache: resolves its reference to the manifest for this machine, and
 //! downloads the configuration and the layers. It unpacks nothing.
+//!
+//! A manifest lists the configuration and the layers of one image, which are its blobs. An index
+//! lists the manifests of the same image for several platforms.
 
 use super::{
     ImageError,
@@ -15,7 +18,7 @@ use super::{
 };
 use std::fs;
 
-/// The number of indexes that may lead to one another.
+/// The maximum number of nested indexes on the way to a manifest.
 const MAX_INDEX_DEPTH: usize = 4;
 
 /// The progress of downloading or unpacking an image.
@@ -57,18 +60,18 @@ pub(super) fn pull(
     progress: &dyn Fn(Progress),
 ) -> Result<PulledDigests, ImageError> {
     let registry = Registry::new(registries, reference, RegistryLogin::default())?;
-    let version = reference.digest_or_tag();
+    let digest_or_tag = reference.digest_or_tag();
     let is_tag = reference.digest.is_none();
     let suggest_tags =
-        |error| if is_tag { registry.with_similar_tags(error, &version) } else { error };
+        |error| if is_tag { registry.with_similar_tags(error, &digest_or_tag) } else { error };
 
     if let Some(previous) = previous
-        && registry.digest(&version).map_err(suggest_tags)? == previous.digest
+        && registry.digest(&digest_or_tag).map_err(suggest_tags)? == previous.digest
     {
         return Ok(previous.clone());
     }
 
-    let top_level = registry.manifest(&version).map_err(suggest_tags)?;
+    let top_level = registry.manifest(&digest_or_tag).map_err(suggest_tags)?;
     let digest = top_level.digest.clone();
     let selected = follow_indexes(&registry, reference, top_level)?;
     let ManifestOrIndex::Image(manifest) = parse_document(reference, &selected)? else {
@@ -143,6 +146,7 @@ fn download_blob(
 ) -> Result<(), ImageError> {
     match blobs.fetch(blob, Download::new(registry, blob), on_bytes) {
         Ok(()) => Ok(()),
+        // `Download` wraps its `ImageError` in an I/O error.
         Err(BlobError::Read(error)) => match error.downcast::<ImageError>() {
             Ok(image_error) => Err(image_error),
             Err(io_error) => Err(registry.connection.io_error(&io_error)),
@@ -162,7 +166,7 @@ fn check_platform(
 ) -> Result<(), ImageError> {
     let content = fs::read(blobs.path(&config.digest))
         .map_err(|cause| ImageError::from_cache_io(reference, blobs.cache, cause))?;
-    let (_, platform) = Config::parse(&content).map_err(|error| {
+    let (_config, platform) = Config::parse(&content).map_err(|error| {
         unsupported(reference, format!("its configuration cannot be read: {error}"))
     })?;
 

@@ -1,4 +1,4 @@
-//! Follows the redirects of a registry and of its token service.
+//! Follows the HTTP redirects of an image registry and of its token service.
 
 use super::{
     ImageError,

@@ -11,13 +11,13 @@ const MAX_TAG_LENGTH: usize = 128;
 /// The validated name of an image in a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CheckedImageRef {
-    /// The default is `docker.io`.
+    /// The host of the registry. The default is `docker.io`.
     pub(super) registry: String,
-    /// `library/redis` for the image `redis`.
+    /// The path in the registry: `library/redis` for the image `redis`.
     pub(super) repository: String,
-    /// `latest` if the reference has neither a tag nor a digest.
+    /// The tag. It is `latest` if the reference has neither a tag nor a digest.
     pub(super) tag: Option<String>,
-    /// Takes precedence over the tag.
+    /// The digest, which takes precedence over the tag.
     pub(super) digest: Option<Digest>,
 }
 

@@ -1,5 +1,5 @@
-//! The settings for reaching registries (mirrors, CA certificates and timeouts), and the address
-//! from which an image is pulled under these settings. Nothing here sends a request.
+//! The settings for reaching image registries (mirrors, CA certificates and timeouts), and the
+//! address from which an image is pulled under these settings. Nothing here sends a request.
 
 use super::{ImageError, reference::CheckedImageRef};
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, time::Duration};

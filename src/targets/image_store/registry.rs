@@ -1,5 +1,5 @@
-//! A client for one repository of a registry. It requests manifests, blobs and tags, logs in when
-//! the registry asks for that, and follows redirects. It stores nothing.
+//! A client for one repository of an image registry. It requests manifests, blobs and tags, logs in
+//! when the registry asks for that, and follows redirects. It stores nothing.
 
 use super::{
     ImageError,
@@ -65,8 +65,8 @@ impl Registry {
 
     /// Returns the digest that a tag points to now. It sends a `HEAD` request, which Docker Hub
     /// does not count as a pull.
-    pub(super) fn digest(&self, version: &str) -> Result<Digest, ImageError> {
-        let path = format!("manifests/{version}");
+    pub(super) fn digest(&self, digest_or_tag: &str) -> Result<Digest, ImageError> {
+        let path = format!("manifests/{digest_or_tag}");
         let response =
             retry_if_interrupted(|| self.request(Method::Head, &path, ACCEPTED_MEDIA_TYPES))?;
 
@@ -74,23 +74,26 @@ impl Registry {
         match digest_header.and_then(|value| Digest::parse(value.to_str().ok()?)) {
             Some(digest) => Ok(digest),
             // Not all registries send the header.
-            None => Ok(self.manifest(version)?.digest),
+            None => Ok(self.manifest(digest_or_tag)?.digest),
         }
     }
 
-    /// Fetches a manifest or an index. `version` is a tag, or a digest that the content must have.
-    pub(super) fn manifest(&self, version: &str) -> Result<FetchedManifest, ImageError> {
-        let bytes = retry_if_interrupted(|| self.read_manifest(version))?;
+    /// Fetches a manifest or an index. If `digest_or_tag` is a digest, the content must have that
+    /// digest.
+    pub(super) fn manifest(&self, digest_or_tag: &str) -> Result<FetchedManifest, ImageError> {
+        let bytes = retry_if_interrupted(|| self.read_manifest(digest_or_tag))?;
         let digest = Digest::from_content(&bytes);
-        if Digest::parse(version).is_some_and(|wanted| wanted != digest) {
-            return Err(self.connection.damaged_error(format!("its manifest is not {version}")));
+        if Digest::parse(digest_or_tag).is_some_and(|wanted| wanted != digest) {
+            return Err(self
+                .connection
+                .damaged_error(format!("its manifest is not {digest_or_tag}")));
         }
         Ok(FetchedManifest { digest, bytes })
     }
 
-    fn read_manifest(&self, version: &str) -> Result<Vec<u8>, ImageError> {
+    fn read_manifest(&self, digest_or_tag: &str) -> Result<Vec<u8>, ImageError> {
         let mut response =
-            self.request(Method::Get, &format!("manifests/{version}"), ACCEPTED_MEDIA_TYPES)?;
+            self.request(Method::Get, &format!("manifests/{digest_or_tag}"), ACCEPTED_MEDIA_TYPES)?;
         let bytes = response.body_mut().with_config().limit(MAX_MANIFEST_BYTES).read_to_vec();
         bytes.map_err(|error| self.connection.io_error(&error.into_io()))
     }
@@ -148,9 +151,8 @@ impl Registry {
         }
 
         if !response.status().is_success() {
-            return Err(self
-                .connection
-                .status_error(response, self.login.borrow().has_credential()));
+            let has_login = self.login.borrow().has_credential();
+            return Err(self.connection.status_error(response, has_login));
         }
         Ok(response)
     }
@@ -172,7 +174,8 @@ impl Registry {
         let is_other_host = !final_url.starts_with(&format!("{}/", self.endpoint.origin));
         if response.status() == StatusCode::FORBIDDEN && is_other_host {
             let registry = &self.connection.host;
-            // Only the host is shown, because the rest of the URL may contain a signature.
+            // Only the host is shown, because the rest of the URL may contain a signature. It is
+            // the third part of `scheme://host/path`.
             let host = final_url.split(['/', '?']).nth(2).unwrap_or_default();
             return Err(self.connection.unsupported_error(format!(
                 "{registry} redirects to {host}, which refuses (status 403); check your firewall \

@@ -1,4 +1,7 @@
 //! Loads images into the cache from an archive in the format of `docker save`.
+//!
+//! The cache stores each file as a blob, named by its digest. For each image name it has a record,
+//! which points to the image's manifest.
 
 use super::{
     Config, ImageError, Store,
@@ -22,7 +25,8 @@ use tar::{Archive, EntryType};
 
 /// An entry of the archive's `manifest.json`. Its paths name files of the archive.
 ///
-/// The name of this type appears in the error message for a malformed entry.
+/// The name of this type appears in the error message for a malformed entry, so renaming it would
+/// change that message.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Saved {
@@ -48,18 +52,19 @@ impl Store {
     /// [`ImageError`] when the archive cannot be read, has no named image, or has only images for
     /// other platforms.
     pub fn load(&self, archive: impl Read) -> Result<Vec<String>, ImageError> {
-        let _pulling = lock::shared(&self.lock_file())
+        let _cache_lock = lock::shared(&self.lock_file())
             .map_err(|cause| ImageError::from_cache_io(&"the archive", &self.directory, cause))?;
-        let unreadable = |cause| self.archive_error(cause);
+        let to_archive_error = |cause| self.archive_error(cause);
         let blobs = self.blobs();
-        let files = store_files(&blobs, archive).map_err(unreadable)?;
-        let images = list_images(&blobs, &files).map_err(unreadable)?;
+        let files = store_files(&blobs, archive).map_err(to_archive_error)?;
+        let images = list_images(&blobs, &files).map_err(to_archive_error)?;
 
         let mut names = Vec::new();
         let mut first_platform_error = None;
         for image in images {
-            let config = read_file(&blobs, &files, &image.config).map_err(unreadable)?;
-            let (_, platform) = Config::parse(&config).map_err(|error| unreadable(error.into()))?;
+            let config = read_file(&blobs, &files, &image.config).map_err(to_archive_error)?;
+            let (_config, platform) =
+                Config::parse(&config).map_err(|error| to_archive_error(error.into()))?;
             if let Some(platform) = platform
                 && !Platform::host().can_run(&platform)
             {
@@ -86,10 +91,10 @@ impl Store {
         image: &Saved,
         config: &[u8],
     ) -> Result<Vec<String>, ImageError> {
-        let unreadable = |cause| self.archive_error(cause);
-        let manifest = build_manifest(files, image).map_err(unreadable)?;
+        let to_archive_error = |cause| self.archive_error(cause);
+        let manifest = build_manifest(files, image).map_err(to_archive_error)?;
         let manifest_digest = Digest::from_content(manifest.as_bytes());
-        self.blobs().insert(&manifest_digest, manifest.as_bytes()).map_err(unreadable)?;
+        self.blobs().insert(&manifest_digest, manifest.as_bytes()).map_err(to_archive_error)?;
 
         let mut names = Vec::new();
         for tag in image.tags() {
@@ -100,13 +105,14 @@ impl Store {
                 manifest: manifest_digest.clone(),
                 is_saved: true,
             };
-            self.write_record(&self.record_file(&name), &record).map_err(unreadable)?;
+            self.write_record(&self.record_file(&name), &record).map_err(to_archive_error)?;
             names.push(name);
         }
         Ok(names)
     }
 
-    /// Converts an I/O error during a load. Unless the disk is full, the archive gets the blame.
+    /// Converts an I/O error during a load. Unless the disk is full, it is reported as a problem of
+    /// the archive.
     fn archive_error(&self, cause: io::Error) -> ImageError {
         match ImageError::from_cache_io(&"the archive", &self.directory, cause) {
             ImageError::Cache { cause, .. } => ImageError::Archive { reason: cause.to_string() },

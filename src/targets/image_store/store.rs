@@ -1,5 +1,5 @@
-//! The image cache. It looks a reference up, pulls the image if the pull policy asks for that,
-//! unpacks it, and hands it out.
+//! The cache of container images. It looks a reference up, pulls the image if the pull policy asks
+//! for that, unpacks it, and hands it out.
 //!
 //! The cache's directory has these folders:
 //!
@@ -67,7 +67,8 @@ pub struct Image {
     pub owners: bool,
     /// Why the check for a newer image was not made, if the pull policy asked for one.
     pub unchecked: Option<String>,
-    /// The mode and owner that a container must give to these directories of the tree.
+    /// The directories whose mode or owner was changed in the tree so that it can be removed, with
+    /// the original values that a container must restore.
     pub(crate) directories: Directories,
     /// Keeps other processes from removing the image.
     _used: Arc<lock::Lock>,
@@ -109,7 +110,7 @@ pub(super) struct ImageRecord {
 /// An image whose blobs are in the cache.
 pub(super) struct ResolvedImage {
     pub(super) record: ImageRecord,
-    /// See [`Image::unchecked`].
+    /// Why the check for a newer image was not made, if the pull policy asked for one.
     unchecked: Option<String>,
 }
 
@@ -148,9 +149,10 @@ impl Store {
         let reference = CheckedImageRef::parse(reference)?;
         let cache_error = |cause| ImageError::from_cache_io(&reference, &self.directory, cause);
         self.remove_leftovers().map_err(cache_error)?;
-        let _pulling = lock::shared(&self.lock_file()).map_err(cache_error)?;
+        let _cache_lock = lock::shared(&self.lock_file()).map_err(cache_error)?;
 
-        // The first attempt removes damaged layers, and the second one pulls them.
+        // If the first attempt finds damaged layers, it removes them, and the second pulls them
+        // again.
         for _ in 0..2 {
             let resolved = self.resolve(&reference, policy, registries, progress)?;
             if let Some(image) = self.unpack(&reference, resolved, progress)? {
@@ -231,8 +233,10 @@ impl Store {
         let ResolvedImage { record, unchecked } = resolved;
         let cache_error = |cause| ImageError::from_cache_io(reference, &self.directory, cause);
         let manifest = self.manifest(&record.manifest).map_err(cache_error)?;
-        let config = fs::read(self.blobs().path(&manifest.config.digest)).map_err(cache_error)?;
-        let (config, _) = Config::parse(&config).map_err(|error| cache_error(error.into()))?;
+        let config_blob =
+            fs::read(self.blobs().path(&manifest.config.digest)).map_err(cache_error)?;
+        let (config, _platform) =
+            Config::parse(&config_blob).map_err(|error| cache_error(error.into()))?;
 
         let on_progress = |done, total| progress(Progress { stage: Stage::Unpack, done, total });
         let unpacked = match UnpackedImage::get_or_unpack(

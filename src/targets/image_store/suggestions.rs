@@ -1,4 +1,4 @@
-//! Suggests tags for one that a registry does not have.
+//! Suggests similar image tags when a registry does not have the requested one.
 
 use std::cmp::Reverse;
 
@@ -8,6 +8,7 @@ const MAX_SUGGESTIONS: usize = 3;
 /// `latest` is a candidate even without a common prefix.
 pub(super) fn similar_tags(wanted: &str, mut tags: Vec<String>) -> Vec<String> {
     tags.retain(|tag| common_prefix_length(wanted, tag) > 0 || tag == "latest");
+    // Among tags with an equally long common prefix, the shorter ones come first.
     tags.sort_by_cached_key(|tag| {
         (Reverse(common_prefix_length(wanted, tag)), tag.len(), tag.clone())
     });

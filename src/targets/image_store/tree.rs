@@ -2,7 +2,8 @@
 //! image's links lead to paths in the image, never outside.
 //!
 //! The kernel resolves every path beneath the folder (`openat2` with `RESOLVE_IN_ROOT`), so this
-//! needs no privileges. Archives are read elsewhere.
+//! needs no privileges. `layer.rs` reads the archives of the layers, and calls [`TreeWriter`] for
+//! each entry. A whiteout is an entry that removes something which a lower layer has written.
 
 use nix::{
     dir::{Dir, Type},
@@ -65,7 +66,7 @@ pub(super) struct TreeWriter {
     /// All folders, by inode.
     folders: HashMap<u64, PendingFolder>,
     /// The entries that the current layer has written, each as its folder's inode and its name.
-    /// Whiteouts spare them.
+    /// A whiteout does not remove them.
     in_current_layer: HashSet<(u64, OsString)>,
     /// Whether every entry could be given its owner.
     has_all_owners: bool,
@@ -81,6 +82,7 @@ struct PendingFolder {
 }
 
 impl PendingFolder {
+    /// Returns a folder with the attributes of one that has no entry of its own in any layer.
     fn implied(depth: u32) -> Self {
         Self { mode: IMPLIED_FOLDER.mode, modified: IMPLIED_FOLDER.modified, depth }
     }
@@ -104,6 +106,7 @@ impl TreeWriter {
     /// Starts a tree in the empty folder `root`.
     pub(super) fn new(root: &Path) -> io::Result<Self> {
         let root = OwnedFd::from(File::open(root)?);
+        // Try `openat2` once, so that its absence gets a clear error message.
         match open_beneath(&root, Path::new(""), FOLDER_FLAGS) {
             Ok(_) => {}
             Err(Errno::ENOSYS | Errno::EPERM) => {
@@ -115,7 +118,8 @@ impl TreeWriter {
             Err(error) => return Err(error.into()),
         }
 
-        let folders = HashMap::from([(fstat(&root)?.st_ino, PendingFolder::implied(0))]);
+        let root_depth = 0;
+        let folders = HashMap::from([(fstat(&root)?.st_ino, PendingFolder::implied(root_depth))]);
         Ok(Self { root, folders, in_current_layer: HashSet::new(), has_all_owners: true })
     }
 
@@ -343,7 +347,10 @@ impl TreeWriter {
         }
     }
 
-    /// Sets the owner of an entry. If that is not allowed, the tree notes it and goes on.
+    /// Sets the owner of the entry `name` in `folder`. With an empty name and [`EMPTY_PATH`], it
+    /// sets the owner of the open file or folder itself.
+    ///
+    /// If the change is not allowed, that is recorded in `has_all_owners` and is no error.
     fn set_owner(
         &mut self,
         folder: impl AsFd,
@@ -354,7 +361,7 @@ impl TreeWriter {
         let uid = Uid::from_raw(attributes.uid);
         let gid = Gid::from_raw(attributes.gid);
         match fchownat(folder, name, Some(uid), Some(gid), flags) {
-            // We may not give files away, or this user namespace lacks the owner.
+            // This process may not change owners, or this user namespace lacks the owner.
             Err(Errno::EPERM | Errno::EINVAL) => self.has_all_owners = false,
             result => result?,
         }

@@ -25,7 +25,7 @@ const OWNER_RWX: u32 = 0o700;
 /// modification time of each file.
 pub(super) fn fingerprint(root: &Path) -> io::Result<Digest> {
     let mut hasher = Sha256::new();
-    walk(root, Path::new("/"), &mut |_, image_path, metadata| {
+    walk(root, Path::new("/"), &mut |_host_path, image_path, metadata| {
         hash_entry(&mut hasher, image_path, metadata);
         Ok(())
     })?;
@@ -44,20 +44,21 @@ fn hash_entry(hasher: &mut Sha256, image_path: &Path, metadata: &Metadata) {
     ));
 }
 
-/// Gives the current user each directory that `rm -r` could not empty. Returns the original modes
-/// and owners of these directories, which each container gets back.
+/// Makes the current user the owner, with full access, of each directory that `rm -r` could not
+/// empty. Returns the original modes and owners of these directories, which are restored in each
+/// container.
 pub(super) fn make_removable(root: &Path) -> io::Result<Directories> {
-    let user = geteuid().as_raw();
+    let current_uid = geteuid().as_raw();
     let mut originals = Directories::new();
     walk(root, Path::new("/"), &mut |host_path, image_path, metadata| {
         // The result is stored as JSON, which cannot hold a path that is not UTF-8.
-        if !blocks_removal(host_path, metadata, user) || image_path.to_str().is_none() {
+        if !blocks_removal(host_path, metadata, current_uid) || image_path.to_str().is_none() {
             return Ok(());
         }
 
         let mode = metadata.mode() & 0o7777;
         originals.insert(image_path.to_owned(), (mode, metadata.uid(), metadata.gid()));
-        lchown(host_path, Some(user), None)?;
+        lchown(host_path, Some(current_uid), None)?;
         fs::set_permissions(host_path, Permissions::from_mode(mode | OWNER_RWX))
     })?;
     Ok(originals)

@@ -1,6 +1,6 @@
 //! The unpacked images in the cache. An image is unpacked once for each mapping of user ids,
 //! because the owners of its files depend on that. It is written to a temporary folder and renamed
-//! at the end, so it is either complete or absent.
+//! at the end, so it is either complete or absent. Its files are called its tree.
 
 use super::{
     blobs::Blobs,
@@ -160,7 +160,7 @@ fn unpack_layers(
 ) -> Result<UnpackedMetadata, UnpackError> {
     fs::create_dir(root)?;
     let mut tree = TreeWriter::new(root).map_err(UnpackError::Layer)?;
-    let mut remaining = UnpackLimits::default();
+    let mut remaining_limits = UnpackLimits::default();
 
     let total: u64 = manifest.layers.iter().map(|layer| layer.size).sum();
     let mut done = 0;
@@ -168,16 +168,16 @@ fn unpack_layers(
     for layer in &manifest.layers {
         let file = File::open(blobs.path(&layer.digest))?;
         let reader = BufReader::with_capacity(BUFFER_SIZE, file);
-        unpack(reader, &mut tree, &mut remaining).map_err(UnpackError::Layer)?;
+        unpack(reader, &mut tree, &mut remaining_limits).map_err(UnpackError::Layer)?;
         done += layer.size;
         progress(done, total);
     }
 
-    let owners = tree.finish()?;
+    let has_all_owners = tree.finish()?;
     let directories = make_removable(root)?;
     Ok(UnpackedMetadata {
-        owners,
-        bytes: UnpackLimits::default().bytes - remaining.bytes,
+        owners: has_all_owners,
+        bytes: UnpackLimits::default().bytes - remaining_limits.bytes,
         directories,
         fingerprint: Some(fingerprint(root)?),
     })

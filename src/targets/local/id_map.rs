@@ -1,5 +1,8 @@
-//! Writes the uid and gid maps of the keeper's user namespace, which decide the users and groups
-//! that exist in it. The outer process writes them, from outside the namespace.
+//! Writes the uid and gid maps of the user namespace in which pods run on this machine. The maps
+//! decide which users and groups exist in that namespace.
+//!
+//! The namespace belongs to a child process, the keeper. The process that the user has started
+//! writes the maps, from outside the namespace.
 
 use crate::base::host::{ThisHost, id_ranges, pods::users_remedy};
 use nix::unistd::{Gid, Pid, Uid};
@@ -32,7 +35,7 @@ pub(super) fn write(pid: Pid) -> io::Result<Option<String>> {
 fn identity_map(own_map: &str) -> String {
     let mut map = String::new();
     for line in own_map.lines() {
-        if let [first_id, _, count] = line.split_whitespace().collect::<Vec<_>>()[..] {
+        if let [first_id, _outside_id, count] = line.split_whitespace().collect::<Vec<_>>()[..] {
             // Writing to a String cannot fail.
             let _ = writeln!(map, "{first_id} {first_id} {count}");
         }
@@ -42,6 +45,7 @@ fn identity_map(own_map: &str) -> String {
 
 /// Maps this user and its subordinate id ranges with `newuidmap` and `newgidmap`.
 fn map_subordinate_ids(pid: Pid) -> Result<(), String> {
+    // Each of the three lists has the entry for user ids first, and then that for group ids.
     let own_ids = [Uid::effective().as_raw(), Gid::effective().as_raw()];
     let ranges = id_ranges::find(&ThisHost::default()).map_err(|failure| failure.to_string())?;
 
