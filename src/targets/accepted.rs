@@ -1,4 +1,5 @@
-//! Applies objects the way `kubectl apply` does, which continues when the API server refuses one.
+//! Applies objects to a target (the cluster that a run uses) the way `kubectl apply` does, which
+//! continues when the API server refuses one.
 
 use super::{Applied, Target, TargetError};
 use crate::manifest::{Object, ObjectKey, Place};
@@ -34,7 +35,10 @@ pub(crate) async fn apply_accepted(
 }
 
 /// Returns the patch that removes a live workload's `rollingUpdate`, if `kubectl apply` would
-/// remove it. Server-side apply leaves that default in place, and then refuses the new strategy.
+/// remove it when it applies `new`.
+///
+/// Targets use server-side apply instead. That leaves the defaulted `rollingUpdate` in place, and
+/// then refuses a new strategy such as `Recreate`.
 pub(crate) fn strategy_patch(live: &Value, new: &Value) -> Option<Value> {
     let field = if new["kind"] == "Deployment" { "strategy" } else { "updateStrategy" };
     let live_strategy = &live["spec"][field];

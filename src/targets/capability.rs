@@ -1,6 +1,7 @@
 //! The capabilities that a target may have, and the error for one that it lacks.
 //!
-//! A capability is detected by probing. Nothing here depends on a particular target.
+//! A *target* is the environment that the manifests run in, such as a Kubernetes cluster. It
+//! detects a capability by trying it out. Nothing here depends on a particular target.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -36,7 +37,7 @@ pub enum Capability {
     RootOwnedVolumes,
     /// A user can open a shell in a container from a terminal on this machine.
     Shell,
-    /// This image, or a stand-in for it, can run.
+    /// This image can run, or a program of this machine can stand in for it.
     Program(String),
     /// An object kind or field that the target does not implement: its name and location.
     Field(String),

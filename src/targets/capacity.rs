@@ -1,4 +1,7 @@
-//! Support for the events that fill memory, fill a volume or cut the power.
+//! Supports the faults that fill memory, fill a volume or cut the power.
+//!
+//! It has the types that a target (the environment that the manifests run in) provides for these
+//! faults, and measures how much data fits on this machine.
 
 use super::{Capability, TargetError, Unsupported};
 use std::{
@@ -7,7 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The sync activity of a pod's processes on a volume since the watch began.
+/// How a pod's processes have synced files on a volume, since
+/// [`Target::watch_disk`](super::Target::watch_disk) began to watch it. A simulated power loss
+/// drops the data that they have not synced.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Disk {
@@ -41,13 +46,13 @@ pub trait Volume: Send + Sync {
     fn resize(&self, bytes: u64) -> Result<(), TargetError>;
 }
 
-/// The error of a target that cannot resize its volumes.
+/// Returns the error of a target that cannot resize its volumes.
 pub(super) fn volume_size_unsupported() -> TargetError {
     let reason = "its volumes are directories without a size; use --target local or docker".into();
     Unsupported { capability: Capability::Field("volume-size".into()), reason }.into()
 }
 
-/// The error of a target on which filling Redis is not safe.
+/// Returns the error of a target on which filling Redis is not safe.
 pub(super) fn fill_unsupported() -> TargetError {
     let reason = "filling Redis could fill a node that others use; use --target local, docker or \
                   kind"
@@ -71,7 +76,7 @@ fn free_disk_bytes(folder: &Path) -> Result<u64, TargetError> {
 /// Returns the available memory, capped by the memory limit of the cgroup.
 fn free_memory_bytes() -> u64 {
     /// Used on systems without `/proc`. Docker Desktop has at least this much.
-    const ASSUMED_MEMORY: u64 = 2 << 30;
+    const ASSUMED_MEMORY: u64 = 2 << 30; // 2 GiB
     /// The memory limit under cgroup v2 and under cgroup v1.
     const LIMIT_FILES: [&str; 2] =
         ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
@@ -92,6 +97,6 @@ fn free_memory_bytes() -> u64 {
 /// Finds a line such as `MemAvailable: 1024 kB` by its `name`, and returns its value in bytes.
 pub(super) fn parse_memory_field(text: &str, name: &str) -> Option<u64> {
     let value = text.lines().find_map(|line| line.strip_prefix(name))?;
-    let number: u64 = value.split_whitespace().next()?.parse().ok()?;
-    Some(number * 1024)
+    let kibibytes: u64 = value.split_whitespace().next()?.parse().ok()?;
+    Some(kibibytes * 1024)
 }

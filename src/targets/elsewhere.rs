@@ -1,7 +1,8 @@
 //! Stubs that replace the local target on systems other than Linux.
 //!
-//! The local target needs Linux namespaces, so on other systems every run goes to Docker. The stubs
-//! only let the rest of the crate compile.
+//! The *local target* makes this machine a cluster whose pods are processes in Linux namespaces. On
+//! other systems every run goes to Docker instead. The stubs have the same names as the items in
+//! `local/`, and only let the rest of the crate compile.
 
 /// Stubs for the local cluster.
 pub mod control {
@@ -72,7 +73,8 @@ pub mod node {
         Err(EnterError)
     }
 
-    /// Always returns `None`, because there are no pods to try out.
+    /// Always returns `None`. On Linux, this function tries out whether the namespaces for pods can
+    /// be created.
     pub(crate) fn trial() -> Option<crate::base::host::pods::NamespaceTrial> {
         None
     }

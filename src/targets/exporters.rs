@@ -7,12 +7,14 @@ use crate::manifest::{ManifestSet, Object, Roles, Workload, json::list};
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-/// Holds a hash of the removed containers, so that a change to them still replaces the pods.
+/// The annotation of a pod template that holds a hash of the removed containers, so that a change
+/// to them still replaces the pods.
 const ANNOTATION: &str = "redis-conformance.io/missing-exporters";
 
 impl Applied {
     /// Removes the exporters that have no image from `outgoing`, the JSON that is applied for
-    /// `object`. They stay in `without_program`, so steps about them are not tested.
+    /// `object`. They stay listed in [`Applied::without_program`], so steps about them count as
+    /// not tested.
     pub(super) fn remove_missing_exporters(&self, object: &Object, outgoing: &mut Value) {
         let Some(workload) = Workload::of(object) else { return };
         let lacks_image = |name: &str| self.left_out(&object.key(), name).is_some();
@@ -20,8 +22,10 @@ impl Applied {
             return;
         }
 
-        // The API server must see an invalid container to refuse it.
-        if !object.misfits().is_empty() || !object.refusals().is_empty() {
+        // An invalid object stays as it is: the API server must see the container to refuse it.
+        // `misfits` are violations of the schema.
+        let is_invalid = !object.misfits().is_empty() || !object.refusals().is_empty();
+        if is_invalid {
             return;
         }
 

@@ -1,4 +1,5 @@
-//! A fake target for unit tests of the code that uses targets.
+//! A fake [`Target`] (the environment that manifests run in) for unit tests of the code that uses
+//! targets.
 
 use super::{
     Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target, TargetError,
@@ -15,6 +16,7 @@ use tokio::sync::watch;
 /// A target with one pod, which becomes ready at the third poll. Most other operations fail.
 #[derive(Default)]
 pub(crate) struct FakeTarget {
+    /// The number of calls of `get` so far.
     polls: AtomicU64,
     /// The number of times that the target was torn down.
     pub(crate) teardowns: AtomicUsize,
@@ -70,6 +72,7 @@ impl Target for FakeTarget {
         _: &[&str],
         _: &[u8],
     ) -> Result<ExecOutput, TargetError> {
+        // Every command prints the same made-up password.
         Ok(ExecOutput { code: 0, stdout: b"hunter22".to_vec(), stderr: Vec::new() })
     }
 

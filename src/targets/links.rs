@@ -1,6 +1,7 @@
 //! Network links between pods, and the nftables rules that drop their packets.
 //!
-//! All targets use this code to simulate partitions and packet loss.
+//! All targets (the environments that manifests run in) use this code to simulate partitions and
+//! packet loss. To *cut* a link is to make it lose packets, and to *heal* it is to stop that.
 
 use super::{Capability, Target, TargetError, Unsupported};
 use crate::manifest::{ObjectKey, json};
@@ -85,6 +86,7 @@ pub(super) type LossByAddressPair = BTreeMap<(IpAddr, IpAddr), Loss>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct CutLinks(BTreeMap<Link, Cut>);
 
+/// The packets that one link loses.
 #[derive(Clone, Debug)]
 struct Cut {
     losses: LossByAddressPair,

@@ -1,6 +1,7 @@
 //! How much a scenario may change the environment that it runs in.
 //!
-//! The rules are the same on every target, so a missing tag fails on all of them.
+//! The tags of a Cucumber scenario decide its level. The rules are the same on every target (the
+//! kind of environment), so a scenario that lacks a tag fails on all of them.
 
 use super::TargetError;
 
@@ -16,8 +17,8 @@ pub enum Manner {
 }
 
 impl Manner {
-    /// Checks that a scenario with this level may use `verb`, an operation that requires the level
-    /// `needed`.
+    /// Checks that a scenario with this level may perform an operation that requires the level
+    /// `needed`. `verb` names the operation in the error.
     ///
     /// # Errors
     /// [`TargetError::Broken`], which names the tag to add or remove.

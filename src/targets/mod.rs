@@ -1,16 +1,18 @@
 //! The environments that manifests run in, behind the one trait `Target`.
 //!
 //! Start at that trait in this file. Objects pass through it as the API server's JSON, so callers
-//! read the same fields on every target. Steps and the survival engine never ask which target they
-//! use. They ask for a `Capability`, which the target finds by trying; one that it lacks is a
-//! `TargetError::Unsupported`.
+//! read the same fields on every target. Steps and the code that injects faults never ask which
+//! target they use. They ask for a `Capability`, which the target detects by trying it out. A
+//! capability that it lacks is a `TargetError::Unsupported`.
 //!
 //! `local/` makes this machine a cluster whose pods are processes in Linux namespaces. `kube/` uses
 //! a real Kubernetes cluster. `docker/` runs the same command again inside one Linux container, and
 //! `fake.rs` serves unit tests.
 //!
-//! `image/` decides whether the real image or a stand-in runs for a container, and `image_store/`
-//! pulls and unpacks images without a daemon.
+//! `image/` decides whether the real image runs for a container, or a *stand-in*: a program of this
+//! machine that takes its place. `image_store/` pulls and unpacks images without a daemon.
+//!
+//! A *client pod* is a pod that a run adds, so that it can reach Redis from inside the cluster.
 
 mod accepted;
 mod capability;
@@ -210,18 +212,19 @@ pub enum Kill {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Order {
-    /// Stay stopped, without a name or an address, until the next order.
+    /// Stay stopped, without a host name or an IP address, until the next order.
     Stop,
     /// Start once, without a back-off.
     Start,
     /// Like `Start`, but discard the files that the container wrote outside its volumes.
     Recreate,
-    /// The pod is about to be deleted, as by `docker compose down`. The next pod of its service
-    /// gets its address, and no service starts until all such pods are gone.
+    /// The pod is about to be deleted, as by `docker compose down`. The next pod of the same
+    /// Compose service gets its address, and no service starts until all such pods are gone.
     Remove,
 }
 
-/// The waits that a target may shorten if it implements the kubelet itself.
+/// The waits that a target may shorten if it implements the kubelet itself. Each field says whether
+/// that wait is shortened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Skip {
     /// A container is ready as soon as all its probes pass.
@@ -242,7 +245,7 @@ impl Skip {
 pub struct Applied {
     /// Containers that are not started, because neither their image nor a stand-in is available.
     pub without_program: Vec<WithoutProgram>,
-    /// Containers in which one of our fixture programs replaces the image.
+    /// Containers in which a fixture, an example program of this crate, replaces the image.
     pub fixtures: Vec<Fixture>,
     /// Images that were pulled from a registry, so all their files are present. For other images
     /// only the main program is known.
@@ -257,14 +260,14 @@ pub struct Applied {
 }
 
 impl Applied {
-    /// Records an assumption, and also adds its text to the remarks that reports show.
+    /// Records an assumption: a difference between the running deployment and the manifests. Also
+    /// adds its text to the remarks that reports show.
     fn add_reported_assumption(&mut self, assumption: Assumption) {
         self.remarks.push(assumption.text.clone());
         self.assumed.push(assumption);
     }
 
-    /// Returns the text of the assumption that another Redis version runs for this image, if there
-    /// is one.
+    /// If another Redis version runs in place of this image, returns the sentence that says so.
     pub(crate) fn other_version(&self, image: &str) -> Option<&String> {
         self.assumed
             .iter()
@@ -281,7 +284,8 @@ impl Applied {
         self.other_version(image).is_some() || (has_digest && self.stand_ins.contains(image))
     }
 
-    /// Returns the entry for a container that was not started; `None` for any other container.
+    /// Returns the entry for a container that was not started, because it has neither an image nor
+    /// a stand-in. Returns `None` for any other container.
     #[must_use]
     pub fn left_out(&self, owner: &ObjectKey, container: &str) -> Option<&WithoutProgram> {
         self.without_program
@@ -290,7 +294,7 @@ impl Applied {
     }
 }
 
-/// A container in which one of our fixture programs replaces the image.
+/// A container in which a fixture, an example program of this crate, replaces the image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fixture {
     /// The object whose pod template has the container.
@@ -393,7 +397,7 @@ pub trait Target: Send + Sync {
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError>;
 
     /// Sends the signal to the container's main process from its node.
-    async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError>;
+    async fn kill(&self, container: &ContainerRef, signal: Kill) -> Result<(), TargetError>;
 
     /// Overrides the restart policy that decides whether the container starts again. Sends no
     /// signal.
@@ -417,7 +421,7 @@ pub trait Target: Send + Sync {
     ///
     /// A link connects the addresses that its pods have now. Traffic from their nodes, including
     /// probes, still arrives.
-    async fn cut(&self, links: &[Link], _lost: Loss) -> Result<(), TargetError> {
+    async fn cut(&self, links: &[Link], _loss: Loss) -> Result<(), TargetError> {
         Err(partition_unsupported(links).into())
     }
 
@@ -478,14 +482,14 @@ pub trait Target: Send + Sync {
         Err(Unsupported { capability: Capability::RootOwnedVolumes, reason }.into())
     }
 
-    /// Returns an operation of a container that this machine refused although a cluster would allow
-    /// it. If there is one, the scenario proves nothing.
+    /// Returns an operation of a container that this machine refused, although a cluster would
+    /// allow it. If there is one, the result of the scenario says nothing about the manifests.
     async fn limit_hit(&self) -> Option<Unsupported> {
         None
     }
 
-    /// Whether network policies may learn of a pod some seconds after its start, as those of k3s
-    /// do.
+    /// Whether network policies may apply to a new pod only some seconds after its start, as those
+    /// of k3s do.
     fn has_late_policies(&self) -> bool {
         false
     }
@@ -501,14 +505,14 @@ pub trait Target: Send + Sync {
         Err(capacity::fill_unsupported())
     }
 
-    /// Fails unless a container that exceeds its memory limit is killed, even if only polling can
-    /// show that.
+    /// Makes sure that a container which exceeds its memory limit is killed, and fails if the
+    /// target cannot do that. It is enough if the target notices the excess only by polling.
     async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
         self.capability(Capability::MemoryLimit).await
     }
 
-    /// Gives each future volume its own file system. Its files count as memory, so memory limits
-    /// are lifted.
+    /// Gives each future volume its own file system. The files on it count as memory of the
+    /// container, so memory limits are lifted.
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
         Err(capacity::volume_size_unsupported())
     }

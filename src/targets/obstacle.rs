@@ -1,4 +1,5 @@
 //! Detects from a pod's status that it will never become ready, so that waiting for it can stop.
+//! The reason is called an *obstacle*.
 
 use super::status::{ContainerExit, ContainerKind, ContainerState, ContainerStatus};
 use serde_json::Value;
@@ -9,6 +10,7 @@ use serde_json::Value;
 /// fault.
 pub const RESTARTS: u64 = 2;
 
+/// The words in an obstacle's message by which [`Obstacle::is_crash_loop`] recognises it.
 const CRASH_LOOP: &str = "crash-loops";
 
 /// Parts of error messages that mean that the kubelet or the container runtime was slow, and will
@@ -64,17 +66,23 @@ impl Obstacle {
 
 /// Returns the first problem of a pod that waiting will not fix.
 ///
-/// That is a container that still crashes after `restarts` restarts, one whose program cannot run,
-/// or one that needs something that does not exist. A missing image counts for the container named
-/// `main`, and for an init container if the registry is unreachable.
+/// That is a container that still crashes after `restart_limit` restarts, one whose program cannot
+/// run, or one that needs something that does not exist. A missing image counts for the container
+/// named `main_container`, and for an init container if the registry is unreachable.
 #[must_use]
-pub fn permanent_obstacle(pod: &Value, main: &str, restarts: u64) -> Option<Obstacle> {
-    ContainerStatus::all(pod).find_map(|status| status.obstacle(status.name == main, restarts))
+pub fn permanent_obstacle(
+    pod: &Value,
+    main_container: &str,
+    restart_limit: u64,
+) -> Option<Obstacle> {
+    ContainerStatus::all(pod)
+        .find_map(|status| status.obstacle(status.name == main_container, restart_limit))
 }
 
 impl ContainerStatus<'_> {
-    /// Like [`permanent_obstacle`], but for this container alone.
-    pub(crate) fn obstacle(&self, needs_image: bool, restarts: u64) -> Option<Obstacle> {
+    /// Like [`permanent_obstacle`], but for this container alone. `needs_image` says whether a
+    /// missing image of this container counts as an obstacle.
+    pub(crate) fn obstacle(&self, needs_image: bool, restart_limit: u64) -> Option<Obstacle> {
         let name = self.name;
         if let Some(error) = self.not_runnable_error() {
             let message = format!("container {name} cannot start: {error}");
@@ -96,7 +104,7 @@ impl ContainerStatus<'_> {
             "RunContainerError" | "CreateContainerError" | "InvalidImageName" => {
                 Some(Obstacle::new(format!("container {name}: {reason}: {message}")))
             }
-            "CrashLoopBackOff" if self.restarts >= restarts => {
+            "CrashLoopBackOff" if self.restarts >= restart_limit => {
                 Some(Obstacle::for_crash_loop(name, self.last_exit.unwrap_or_default()))
             }
             _ if self.is_blocked_by_image(needs_image) => Some(Obstacle {
@@ -107,8 +115,8 @@ impl ContainerStatus<'_> {
         }
     }
 
-    /// For a container that must keep running: returns an obstacle if it has exited and its restart
-    /// policy leaves it stopped.
+    /// Returns an obstacle if the container has exited and its restart policy leaves it stopped.
+    /// Use it only for a container that must keep running.
     pub(crate) fn stopped_obstacle(&self) -> Option<Obstacle> {
         if !self.is_left_stopped() {
             return None;

@@ -1,4 +1,5 @@
-//! Decides from their Node objects which nodes can run ordinary pods. All targets use this code.
+//! Decides from their Node objects which nodes can run ordinary pods. All targets (the environments
+//! that manifests run in) use this code.
 
 use crate::manifest::json;
 use serde_json::Value;
@@ -11,10 +12,10 @@ pub(super) fn is_schedulable(node: &Value) -> bool {
     json::holds(node, "Ready") && !has_blocking_taint && !is_cordoned
 }
 
-/// Checks that at least `wanted` nodes are schedulable. The error names those that are.
+/// Checks that at least `min_count` nodes are schedulable. The error names those that are.
 pub(super) fn require_nodes<'a>(
     nodes: impl IntoIterator<Item = &'a Value>,
-    wanted: u32,
+    min_count: u32,
 ) -> Result<(), String> {
     let schedulable: Vec<&str> = nodes
         .into_iter()
@@ -22,7 +23,7 @@ pub(super) fn require_nodes<'a>(
         .map(|node| json::text(node, "/metadata/name"))
         .collect();
 
-    if schedulable.len() >= wanted as usize {
+    if schedulable.len() >= min_count as usize {
         Ok(())
     } else if schedulable.is_empty() {
         Err("no node takes pods now".into())

@@ -8,9 +8,11 @@ use serde_json::Value;
 use std::fmt;
 
 /// The exit message of a container that the restart policy of its Compose service leaves stopped.
+/// This crate's own kubelet writes it, to imitate Docker.
 pub(crate) const LEFT_STOPPED: &str = "its restart policy leaves it stopped";
-/// The reason of the event that the kubelet records when a container crashes that Docker would
-/// leave stopped, but that this run restarts. The event's field path names the container.
+/// The reason of a Kubernetes event that this crate's own kubelet records. It means that a
+/// container has crashed and is restarted, although Docker would leave it stopped. The event's
+/// field path names the container.
 pub(crate) const RETRIED_CRASH: &str = "RetriedCrash";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -93,7 +95,8 @@ impl<'p> ContainerStatus<'p> {
     }
 
     /// Returns the earlier containers that keep this one from starting: init containers that have
-    /// not completed, and sidecars that have not started.
+    /// not completed, and sidecars that have not started. Sidecars no longer count once this
+    /// container has run.
     pub(crate) fn awaited_by(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
         let own_status = Self::for_container(pod, container);
         let is_waiting = matches!(own_status.state, ContainerState::Waiting { .. });

@@ -3,6 +3,9 @@
 //! The container must not outlive this process, even if this process is killed. So its main process
 //! reads from a named pipe, and an exec session of ours holds the other end open. When this process
 //! ends, Docker closes the session, the main process exits, and Docker removes the container.
+//!
+//! [`DockerError::Lost`] means that the container or Docker ended too early, and
+//! [`DockerError::Here`] that an operation on this machine failed.
 
 use super::{DockerError, IN_DOCKER_VARIABLE, LABEL, SHORT_ID_LENGTH, Signals, files};
 use crate::{
@@ -40,8 +43,9 @@ use tokio_util::{
     sync::CancellationToken,
 };
 
-/// The container's main process. It reads from the pipe and exits when the other end is closed.
-/// Either this script or [`KEEP_ALIVE_SCRIPT`] may start first, so both try to create the pipe.
+/// The container's main process. It reads from the named pipe `/leash` and exits when the other end
+/// is closed. Either this script or [`KEEP_ALIVE_SCRIPT`] may start first, so both try to create
+/// the pipe.
 const MAIN_SCRIPT: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat /leash";
 
 /// Holds the pipe open until its own input ends. Docker closes that input when this process ends,
@@ -53,27 +57,31 @@ const KEEP_ALIVE_SCRIPT: &str = r#"cd /proc/sys/kernel
 case $(cat apparmor_restrict_unprivileged_userns 2>/dev/null)/$(cat unprivileged_userns_clone 2>/dev/null) in 1/* | */0) echo yes ;; *) echo no ;; esac
 mkfifo -m 600 /leash 2>/dev/null; exec cat >/leash"#;
 
-/// Prints its process id, so that signals can be forwarded to it. Then it loads the images that
-/// were copied into the container, and replaces itself with the command.
+/// The script that starts the command. It prints its process id, so that signals can be forwarded
+/// to it. Then it loads the images that were copied into the container, and replaces itself with
+/// the command.
 const COMMAND_SCRIPT: &str = r#"echo $$
 if [ -e /redis-conformance-images ]; then redis-conformance images load /redis-conformance-images >/dev/null; fi
 exec "$@""#;
 
-/// Docker records an exit code a moment after the command's output has ended.
+/// How long to wait for a command's exit code. Docker records it a moment after the output has
+/// ended.
 const EXIT_CODE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The exit code after SIGKILL. This program never exits with it by itself.
 const KILLED_EXIT_CODE: u8 = 137;
 
-/// A caller that takes over the standard input and output of a command.
+/// Lets a caller take over the standard input and output of the command, to exchange messages with
+/// it.
 pub(crate) struct Conversation {
     /// Cancelled when the caller no longer waits for the command.
     pub(crate) abandoned: CancellationToken,
     pub(crate) converse: Converse,
 }
 
-/// Talks to a command until its output ends. The second argument is a traffic agent in the
-/// container, which can reach the command's ports.
+/// Talks to a command until its output ends. The first argument is attached to the command. The
+/// second is attached to a traffic agent: another process of this program in the container, which
+/// can reach the command's ports.
 type Converse = Box<dyn FnOnce(Attached, Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>>;
 
 /// A running container that ends with this process.
@@ -101,13 +109,16 @@ impl DockerContainer {
     /// # Errors
     /// Docker refuses to start the container.
     pub(super) async fn start(docker: Docker, image: &str) -> Result<Self, DockerError> {
-        let unprivileged = Self::create(docker.clone(), image, false).await?;
+        // Only a running container can show whether the capability is needed.
+        let with_sys_admin = false;
+        let unprivileged = Self::create(docker.clone(), image, with_sys_admin).await?;
         if !unprivileged.needs_sys_admin {
             return Ok(unprivileged);
         }
 
         unprivileged.remove().await?;
-        Self::create(docker, image, true).await
+        let with_sys_admin = true;
+        Self::create(docker, image, with_sys_admin).await
     }
 
     async fn create(
@@ -156,8 +167,8 @@ impl DockerContainer {
         Ok(Some(archive))
     }
 
-    /// Whether Docker has the image itself. A stand-in that was built under its name does not
-    /// count.
+    /// Whether Docker has the real image. A stand-in, which was built under the same name from
+    /// programs of this machine, does not count.
     async fn has_original_image(&self, name: &str) -> Result<bool, DockerError> {
         let image = match self.docker.inspect_image(name).await {
             Ok(image) => image,
@@ -194,6 +205,7 @@ impl DockerContainer {
         conversation: Option<Conversation>,
         signals: &mut Signals,
     ) -> Result<u8, DockerError> {
+        // Without a conversation, the standard input comes from a file that was copied in.
         let script = if conversation.is_some() {
             COMMAND_SCRIPT.to_owned()
         } else {
@@ -211,10 +223,10 @@ impl DockerContainer {
         stdout.read_line(&mut pid).await.map_err(|error| DockerError::Lost(error.to_string()))?;
 
         let attached = Attached { stdin, stdout: Box::pin(stdout) };
-        let mut following = pin!(self.follow_output(attached, conversation));
+        let mut output_end = pin!(self.follow_output(attached, conversation));
         loop {
             tokio::select! {
-                result = &mut following => break result?,
+                result = &mut output_end => break result?,
                 signal = signals.next() => self.send_signal(signal, pid.trim()).await?,
             }
         }
@@ -312,6 +324,7 @@ impl DockerContainer {
         let unwritable = |cause| DockerError::Unwritable { path: path.to_path_buf(), cause };
         let mut source = files::path_in_container(path).map_err(unwritable)?;
         if path.is_dir() {
+            // With a final `.`, Docker sends the contents of the folder and not the folder itself.
             source.push(".");
         }
 

@@ -1,4 +1,5 @@
-//! The errors of the `docker` target. Their messages include a remedy where there is one.
+//! The errors of the `docker` target, which runs this program again inside one Linux container.
+//! Their messages include a remedy where there is one.
 
 use super::image_name;
 use crate::base::{remedy::Os, wait::TimedOut};
@@ -134,7 +135,7 @@ fn remedy_for_image(name: &str) -> String {
          --input node.tar"
     );
 
-    // Only a release knows its repository and has a published image.
+    // Only a release build has this variable, and only a release has a published image.
     let Some(repository) = option_env!("GITHUB_REPOSITORY") else {
         return format!("Make it from the programs of this machine: {build_command}");
     };
@@ -146,7 +147,7 @@ fn remedy_for_image(name: &str) -> String {
     )
 }
 
-/// Returns the error for a missing image of this version.
+/// Returns the error for the case that Docker lacks the image of this version of the program.
 pub(super) fn no_image() -> DockerError {
     DockerError::NoImage { name: image_name() }
 }

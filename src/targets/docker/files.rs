@@ -1,6 +1,9 @@
-//! Packs and unpacks the tar archives that carry files into the container and back.
+//! Packs and unpacks the tar archives that carry files into the Docker container in which this
+//! program runs, and back.
 //!
-//! Hidden folders and caches are not copied into the container.
+//! Hidden folders and caches are not copied into the container. [`below_root`] makes a path
+//! relative to the root, as a tar entry needs it. [`DockerError::Here`] means that an operation on
+//! this machine failed.
 
 use super::DockerError;
 use crate::targets::image::skeleton::below_root;
@@ -17,7 +20,8 @@ pub(super) const INPUT: &str = "/redis-conformance-input";
 /// The file in the container that holds Docker's images, in the format of `docker save`.
 pub(super) const IMAGES: &str = "/redis-conformance-images";
 
-/// Returns the path of a file in the container: its absolute path here, without `.` and `..`.
+/// Returns the path of a file in the container: its absolute path on this machine, without `.` and
+/// `..`.
 pub(super) fn path_in_container(path: &Path) -> io::Result<PathBuf> {
     Ok(Path::new("/").join(below_root(&std::path::absolute(path)?)))
 }
@@ -122,8 +126,8 @@ pub(super) fn unpack(mut archive: File, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Unpacks an archive without overwriting regular files. A run only adds new files and replaces the
-/// link to the last run.
+/// Unpacks an archive without overwriting regular files. That loses nothing, because a run only
+/// adds new files and replaces the symbolic link to the last run.
 fn unpack_into_folder(archive: &mut Archive<File>, folder: &Path) -> io::Result<()> {
     for entry in archive.entries()? {
         let mut entry = entry?;

@@ -2,7 +2,7 @@
 //!
 //! The files that the command reads are copied into the container, and the files that it writes are
 //! copied back. Output and signals are forwarded, so the command behaves as it does on Linux
-//! itself.
+//! itself. The image of the container holds this program, and is called the *node image*.
 
 mod container;
 mod error;
@@ -21,7 +21,7 @@ use testcontainers::{bollard::Docker, core::client::docker_client_instance};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// The label of our containers.
+/// The label that marks the containers which this program starts.
 const LABEL: &str = "redis-conformance.io/node";
 
 /// The number of characters of a container id that `docker ps` shows.
@@ -69,8 +69,8 @@ pub(crate) fn check() -> Result<(), DockerError> {
     runtime()?.block_on(connect()).map(drop)
 }
 
-/// Like [`run`], but in the given image and with extra environment variables. A conversation takes
-/// over the standard input and output of the command.
+/// Like [`run`], but in the given image and with extra environment variables. If there is a
+/// `conversation`, it takes over the standard input and output of the command.
 pub(crate) fn run_in(
     image: NodeImage,
     container_command: &ContainerCommand,
@@ -87,6 +87,7 @@ async fn run_in_container(
     conversation: Option<Conversation>,
 ) -> Result<Option<ExitCode>, DockerError> {
     let mut signals = Signals::listen()?;
+    // The token is cancelled when the caller no longer waits for the command.
     let abandoned = match &conversation {
         Some(conversation) => conversation.abandoned.clone(),
         None => CancellationToken::new(),
@@ -188,10 +189,11 @@ impl Signals {
             .0
             .iter_mut()
             .map(|(name, signal)| Box::pin(async move { signal.recv().await.map(|()| *name) }));
-        let (received, _, _) = futures::future::select_all(waits).await;
+        let (received, _index, _remaining) = futures::future::select_all(waits).await;
         received.unwrap_or("TERM")
     }
 }
 
+// The name under which this type was released.
 #[doc(hidden)]
 pub use ContainerCommand as Errand;

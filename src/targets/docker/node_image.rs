@@ -1,6 +1,8 @@
-//! Builds the Docker image that contains this program.
+//! Builds the *node image*: the Docker image that contains this program, and in which the `docker`
+//! target runs it.
 //!
 //! A file lock makes sure that tests which start at the same time build the image only once.
+//! [`DockerError::Here`] means that an operation on this machine failed.
 
 use super::{DockerError, error::no_image};
 use crate::{
@@ -75,8 +77,8 @@ async fn exists(docker: &Docker, name: &str) -> Result<bool, DockerError> {
 
 /// Removes the image unless it was built for this nextest run and this test program.
 ///
-/// nextest starts a process for each test. So that they can share the image, `lock_file` records
-/// the run and the program that it was built for.
+/// nextest starts a process for each test. These processes share the image, so `lock_file` records
+/// the run and the program that the image was built for.
 async fn remove_if_outdated(
     docker: &Docker,
     name: &str,
@@ -105,7 +107,8 @@ async fn remove_if_outdated(
 }
 
 async fn acquire_lock() -> Result<File, DockerError> {
-    // A user without a cache folder can still run one command at a time.
+    // Without a cache folder, a temporary file takes the place of the lock file. It excludes no
+    // other run, but such a user can still run one command at a time.
     let file = open_lock_file().or_else(|_| tempfile::tempfile()).map_err(DockerError::Here)?;
     Until::within(LOCK_TIMEOUT)
         .every(LOCK_POLL_INTERVAL)

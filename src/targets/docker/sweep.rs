@@ -1,7 +1,8 @@
-//! Removes the containers that killed runs left behind.
+//! Removes the Docker containers that killed runs of this program left behind.
 //!
-//! A container normally ends with the run that started it. It stays only if the run was killed
-//! before it had started the exec session that ties the two together.
+//! A container normally ends with the run that started it, because the run holds an exec session
+//! open in it (see `container.rs`). It stays only if the run was killed before it had started that
+//! session.
 
 use super::{DockerError, LABEL, SHORT_ID_LENGTH, connect, runtime};
 use std::{
@@ -13,7 +14,8 @@ use testcontainers::bollard::{
     query_parameters::{ListContainersOptionsBuilder, RemoveContainerOptionsBuilder},
 };
 
-/// A younger container may belong to a run that is just starting.
+/// Only containers of at least this age are removed. A younger one may belong to a run that is just
+/// starting.
 const MINIMUM_AGE: Duration = Duration::from_secs(10);
 
 /// Removes the containers that killed runs left behind, and returns their short ids. The list is
@@ -52,6 +54,7 @@ async fn remove_abandoned_containers(docker: &Docker) -> Result<Vec<String>, Doc
             continue;
         }
 
+        // `v` also removes the container's anonymous volumes.
         let remove_options = RemoveContainerOptionsBuilder::new().force(true).v(true).build();
         docker.remove_container(&id, Some(remove_options)).await.map_err(refused)?;
         removed.push(id.chars().take(SHORT_ID_LENGTH).collect());

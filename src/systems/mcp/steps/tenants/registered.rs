@@ -1,4 +1,13 @@
-//! Steps that register tenants at MCP servers, and check the servers' answers.
+//! Cucumber steps that register tenants at MCP (Model Context Protocol) servers, and check the
+//! servers' answers.
+//!
+//! A *tenant* is a customer of such a server. To register one, a client calls a tool of the server
+//! with the address of the tenant's *backend*: its database or object store. The server must store
+//! the tenant in Redis. Each backend is marked with a *text*, such as a table name, which shows in
+//! the answer to a working call.
+//!
+//! A *violation* is a failure that counts against the server. `Failure::broken` only means that the
+//! step could not decide. `declare!` records what a step does, such as starting a backend.
 
 use super::{
     RegisteredTenant, RegistrationAttempt, TenantServer, TenantsState,
@@ -33,9 +42,9 @@ impl World {
         server: &TenantServer,
         tenant: &str,
     ) -> StepResult<RegisteredTenant> {
-        let known =
+        let record =
             self.state.get::<TenantsState>().tenants.get(&server.tenant_key(tenant)).cloned();
-        known.ok_or_else(|| {
+        record.ok_or_else(|| {
             Failure::broken(format!("{tenant:?} was not registered by an earlier step"))
         })
     }
@@ -50,7 +59,8 @@ fn last_attempts(world: &World) -> StepResult<Vec<RegistrationAttempt>> {
     Ok(attempts.clone())
 }
 
-/// Registers a tenant. The server must accept it, and a call for it must then work.
+/// Registers a tenant whose backend is marked with `text`, or with a default text. The server must
+/// accept the tenant, and a call for it must then work.
 pub(super) async fn register_tenant(
     world: &mut World,
     server: &TenantServer,
@@ -58,7 +68,7 @@ pub(super) async fn register_tenant(
     text: Option<&str>,
 ) -> StepResult {
     let registration = server.invocation(ToolPurpose::Register)?;
-    let call = server.invocation(ToolPurpose::Call)?;
+    let test_call = server.invocation(ToolPurpose::Call)?;
     let values = tenant_values(world, server, tenant, text).await?;
 
     let answer = invoke(world, server, &registration, &values).await?;
@@ -66,12 +76,14 @@ pub(super) async fn register_tenant(
         return Ok(());
     };
 
-    // Until the server has accepted a tenant, our arguments may be at fault.
+    // The arguments of the tool were guessed from its schema. Until the server has accepted a
+    // tenant, they may be at fault. Those for this crate's own example server are known to work.
     let arguments_are_guessed = server.accepted_registration.is_none() && !server.is_example;
     if !arguments_are_guessed {
         return Err(registration_failure(server, &problem));
     }
 
+    // The address of the object store may need the other spelling, with or without `http://`.
     if server.kind == ServerKind::Minio
         && let Some(retry) = registration.with_other_endpoint()
     {
@@ -85,15 +97,20 @@ pub(super) async fn register_tenant(
     if problem.contains("Redis") {
         return Err(registration_failure(server, &problem));
     }
-    let lines =
-        [registration.config_lines(ToolPurpose::Register), call.config_lines(ToolPurpose::Call)]
-            .concat();
-    Err(server.needs_config(&values.generalize(&problem), lines))
+
+    // Skip the scenario, and ask the user to put the right arguments into the config file.
+    let config_lines = [
+        registration.config_lines(ToolPurpose::Register),
+        test_call.config_lines(ToolPurpose::Call),
+    ]
+    .concat();
+    Err(server.needs_config(&values.generalize(&problem), config_lines))
 }
 
-/// Returns the violation for a registration that went wrong. `problem` continues "the … server".
+/// Returns the violation for a registration that went wrong. `problem` is a sentence without its
+/// subject, the server: `does not register "acme"`.
 fn registration_failure(server: &TenantServer, problem: &str) -> Failure {
-    // The first title is the fallback, in case the message is unsuitable as a title.
+    // `titled` ignores a text that is unsuitable as a title, so the first call sets the fallback.
     let message = format!("{server} {problem}");
     server
         .violation(message.clone())
@@ -143,7 +160,8 @@ async fn confirm(
     Ok(Ok(()))
 }
 
-/// Decides how to recognise a working call if the answer does not show the tenant's backend.
+/// Decides how later steps recognise a working call for the tenant, if the answer to such a call
+/// does not contain the text of the tenant's backend.
 async fn expected_without_text(
     world: &mut World,
     server: &TenantServer,
@@ -151,28 +169,29 @@ async fn expected_without_text(
     first_answer: Value,
 ) -> StepResult<ExpectedAnswer> {
     // Such an answer proves something only if an unknown tenant gets an error.
-    let for_unknown = call_for(world, server, UNKNOWN_TENANT).await?;
-    if !matches!(for_unknown, ToolCallResult::Refused(_)) {
-        let call = server.invocation(ToolPurpose::Call)?;
-        let problem = format!("answers {} for an unknown tenant too", call.tool);
-        return Err(server.needs_config(&problem, call.config_lines(ToolPurpose::Call)));
+    let unknown_tenant_answer = call_for(world, server, UNKNOWN_TENANT).await?;
+    if !matches!(unknown_tenant_answer, ToolCallResult::Refused(_)) {
+        let test_call = server.invocation(ToolPurpose::Call)?;
+        let problem = format!("answers {} for an unknown tenant too", test_call.tool);
+        return Err(server.needs_config(&problem, test_call.config_lines(ToolPurpose::Call)));
     }
 
-    // A time or a process id may be the same in two calls, and differ after a restart.
+    // Digits may be a time or a process id, which can be the same in two calls and still differ
+    // after a restart. So an answer with digits is never expected to stay the same.
     let has_digits = first_answer.to_string().contains(|letter: char| letter.is_ascii_digit());
     if has_digits {
         return Ok(ExpectedAnswer::Success);
     }
 
     match call_for(world, server, tenant).await? {
-        ToolCallResult::Done(second) if second == first_answer => {
+        ToolCallResult::Done(second_answer) if second_answer == first_answer => {
             Ok(ExpectedAnswer::Answer(first_answer))
         }
         _ => Ok(ExpectedAnswer::Success),
     }
 }
 
-/// Registers a tenant at each server that the name stands for.
+/// Registers a tenant at each server that the name stands for. The name `MCP` stands for several.
 async fn register_at(
     world: &mut World,
     server_name: &str,
@@ -298,7 +317,7 @@ async fn the_tenant_is_registered_at_once(
     Ok(())
 }
 
-/// A registration that is ready to be sent: its server and its backend run.
+/// A registration that is ready to be sent: its server and the tenant's backend are running.
 struct PreparedRegistration {
     server: TenantServer,
     invocation: ToolInvocation,
@@ -318,6 +337,7 @@ async fn a_client_tries_to_register_these(
 
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
+        // The first row is the header.
         for row in &table_rows(step)?[1..] {
             let [name, times] = &row[..] else {
                 return Err(Failure::broken("a row has a name and how often it is repeated"));
@@ -333,8 +353,8 @@ async fn a_client_tries_to_register_these(
     Failure::all(failures)
 }
 
-/// Tries to register a tenant whose id is `name`, repeated. Returns a problem unless the tenant
-/// then works, or is refused without leaving a key behind.
+/// Tries to register a tenant whose id is `name`, repeated `times` times. Returns a problem unless
+/// the tenant then works, or is refused without leaving a key behind.
 async fn try_unusual_name(
     world: &mut World,
     server: &TenantServer,
@@ -349,7 +369,9 @@ async fn try_unusual_name(
     if matches!(answer, ToolCallResult::Done(_)) {
         return match call_for(world, server, &values.tenant).await? {
             ToolCallResult::Done(_) => Ok(None),
-            call => Ok(Some(format!("registers {name:?}, but a call for it fails: {call}"))),
+            failed_call => {
+                Ok(Some(format!("registers {name:?}, but a call for it fails: {failed_call}")))
+            }
         };
     }
 

@@ -1,4 +1,9 @@
-//! Steps that restart an MCP server in various ways, or stop Redis while the server keeps running.
+//! Cucumber steps that restart an MCP (Model Context Protocol) server in various ways, or stop
+//! Redis while the server keeps running.
+//!
+//! Such a server stores its *tenants* (customers) in Redis, and later steps check that they
+//! survive. The *target* is the cluster that the scenario runs on, and `world.stage` holds the
+//! deployment on it. `declare!` records what a step does, such as injecting a fault.
 
 use super::{
     TenantServer, TenantsState,
@@ -36,28 +41,28 @@ async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step
     let mut replaced_pods = Vec::new();
     for ServerRollout { server, variables } in rollouts {
         let pod = world.stage.ready_pod(server, None).await?;
-        let uid = pod["metadata"]["uid"].clone();
+        let old_uid = pod["metadata"]["uid"].clone();
         faults::record_fault_start(world, &format!("{} is rolled out", server.workload.name));
 
-        // The old pod's uid in an annotation changes the pod template, which starts a rollout.
+        // An annotation with the old pod's uid changes the pod template, which starts a rollout.
         if variables.is_empty() {
-            let template =
-                json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } } });
+            let annotations = json!({ "redis-conformance/restarted": old_uid });
+            let template = json!({ "metadata": { "annotations": annotations } });
             target.patch(&server.workload, &json!({ "spec": { "template": template } })).await?;
         } else {
-            // Not a patch: only `apply` gives host names the namespaces that they have on a
-            // cluster.
+            // A patch would not do. The variables may hold host names, and only `apply` translates
+            // the namespaces in them to those that the run uses on a cluster.
             let mut workload = world.stage.with_one_replica(server)?;
             let template = &mut workload.json["spec"]["template"];
-            template["metadata"]["annotations"]["redis-conformance/reconfigured"] = uid.clone();
+            template["metadata"]["annotations"]["redis-conformance/reconfigured"] = old_uid.clone();
             set_variables(&mut template["spec"], &server.container, variables);
             target.apply(&[workload]).await?;
         }
-        replaced_pods.push((server, uid));
+        replaced_pods.push((server, old_uid));
     }
 
-    for (server, uid) in replaced_pods {
-        world.stage.ready_pod(server, Some(&uid)).await?;
+    for (server, old_uid) in replaced_pods {
+        world.stage.ready_pod(server, Some(&old_uid)).await?;
     }
     Ok(())
 }
@@ -120,6 +125,7 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> StepResul
         let is_compose =
             world.stage.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
         if is_compose {
+            // The restart policy of a Compose service might leave the container stopped.
             fault::order_restart(target.as_ref(), &container).await?;
         }
         fault::terminate_container(target.as_ref(), &container, world.stage.redis_grace_period()?)
@@ -141,14 +147,15 @@ pub(super) fn unknown_environment(servers: &[TenantServer]) -> StepResult<Failur
     ))
 }
 
-/// Returns lines for the config file that suggest a variable for each argument of the registration.
+/// Returns lines for the config file that suggest an environment variable for each argument of the
+/// tool that registers a tenant.
 fn suggested_environment(server: &TenantServer) -> StepResult<Vec<String>> {
     let arguments = Value::Object(server.invocation(ToolPurpose::Register)?.arguments);
     let prefix = upper_snake_case(&server.name);
 
     let mut lines = vec!["environment:".to_owned()];
     for (name, value) in scalars("", &arguments) {
-        // The tenant's id is part of each variable's name.
+        // The tenant's id needs no variable of its own, because it is part of each variable's name.
         if *value != "{tenant}" {
             lines.push(format!("  {prefix}_TENANT_{{TENANT}}_{}: {value}", upper_snake_case(name)));
         }
@@ -177,7 +184,8 @@ async fn the_server_has_a_tenant_in_its_environment(
     for server in &servers {
         let mut templates = server.config.environment.clone();
         if templates.is_empty() {
-            // Servers that are modelled on our example have this tool, and read `TENANTS`.
+            // The config file names no variables. Servers that are modelled on this crate's example
+            // server have the tool `list_tenants`, and read the variable `TENANTS`.
             if !server.tools.iter().any(|tool| tool.name == "list_tenants") {
                 return Err(unknown_environment(&servers)?);
             }
@@ -207,6 +215,7 @@ declare!(redis_is_scaled_to_zero: InjectsFault);
 /// Scales Redis to zero replicas and waits until its pod is gone.
 #[when("Redis is scaled to zero")]
 async fn redis_is_scaled_to_zero(world: &mut World) -> StepResult {
+    // Later steps may compare the workers' connections with those before the fault.
     Box::pin(workers::watch_listeners(world)).await?;
     let target = world.stage.target().await?;
     let redis = world.stage.redis()?;
@@ -225,7 +234,8 @@ async fn record_log_lengths(world: &mut World, target: &dyn Target) -> StepResul
     let servers = world.state.get::<TenantsState>().servers.clone();
     for server in servers.values() {
         let container = world.stage.server_container(server).await?;
-        let length = target.logs(&container, false).await?.len();
+        let from_previous_instance = false;
+        let length = target.logs(&container, from_previous_instance).await?.len();
         world.state.get_mut::<TenantsState>().log_lengths.insert(container, length);
     }
     Ok(())

@@ -1,7 +1,13 @@
-//! Finds the MCP servers in the manifests, starts them, and waits until they speak MCP.
+//! Finds the MCP (Model Context Protocol) servers in the manifests, starts them, and waits until
+//! they speak MCP.
 //!
-//! Steps name a server as the design documents do: `postgres`, `minio` or `pdf-generator`.
-//! [`running_servers`] turns such a name into servers that are ready for calls.
+//! The design documents of the system under test describe three such servers, which store their
+//! *tenants* (customers) in Redis. Steps name a server as these documents do: `postgres`, `minio`
+//! or `pdf-generator`. [`running_servers`] turns such a name into servers that are ready for calls.
+//!
+//! A *violation* is a failure that counts against the deployment. A *skipped* scenario proves
+//! nothing either way. The *example server* is a program of this crate that can run in place of a
+//! server's image.
 
 use super::{
     TenantKey, TenantsState,
@@ -30,7 +36,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::{fmt, slice, time::Duration};
 
-/// In a step, this name stands for each of the documents' servers that can run.
+/// In a step, this name stands for each of the three documented servers that can run.
 const EACH_SERVER: &str = "MCP";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -41,7 +47,9 @@ pub(super) struct TenantServer {
     pub(super) name: String,
     pub(super) kind: ServerKind,
     pub(super) workload: ObjectKey,
+    /// The name of the container that runs the server.
     pub(super) container: String,
+    /// The number of the Redis database that holds its tenants.
     pub(super) database: u64,
     /// The line that sets its image.
     pub(super) place: Place,
@@ -92,7 +100,8 @@ impl TenantServer {
             .map_err(|DiscoveryError { problem, lines }| self.needs_config(&problem, lines))
     }
 
-    /// Calls [`needs_config`] for this server alone. `problem` continues "the … server".
+    /// Calls [`needs_config`] for this server alone. `problem` is a sentence without its subject,
+    /// the server: `has no tool register_tenant`.
     pub(super) fn needs_config(&self, problem: &str, lines: Vec<String>) -> Failure {
         needs_config(&format!("{self} {problem}"), &[(self, lines)])
     }
@@ -115,9 +124,10 @@ fn config_section(server: &TenantServer, lines: &[String]) -> String {
 /// Returns the failure for a documented port that no Service has. It is a violation only if the
 /// server's workload is in the manifests.
 pub(in crate::systems::mcp) fn missing_server(set: &ManifestSet, port: u64) -> Failure {
+    // `SERVERS` does not list the calculator, because that server has no tenants.
     let name = SERVERS
         .iter()
-        .find(|(_, known, _)| *known == port)
+        .find(|(_name, documented_port, _database)| *documented_port == port)
         .map_or("calculator", |(name, ..)| *name);
 
     let workload_name = format!("mcp-{name}-server");
@@ -142,22 +152,23 @@ impl ScenarioStage {
     fn find_server(&self, name: &str) -> StepResult<TenantServer> {
         let set = self.set()?;
         let candidates = self.configured_servers()?;
-        let documented = SERVERS.iter().find(|(known, ..)| *known == name);
+        let documented = SERVERS.iter().find(|(documented_name, ..)| *documented_name == name);
         let documented_port = documented.map(|(_, port, _)| *port);
         let documented_database = documented.map(|(_, _, database)| *database);
-        let missing = || not_found(&set, name, documented_port);
+        let not_found_failure = || not_found(&set, name, documented_port);
 
-        let configured = best_match(&candidates, name, documented_port).ok_or_else(missing)?;
+        let configured =
+            best_match(&candidates, name, documented_port).ok_or_else(not_found_failure)?;
         let key = configured.workload.key();
-        let workload = Workload::of(&configured.workload).ok_or_else(missing)?;
+        let workload = Workload::of(&configured.workload).ok_or_else(not_found_failure)?;
         let port = match documented_port {
             Some(port) if configured.ports.contains(&port) => port,
             _ => configured.ports[0],
         };
         let service = services(&set, &workload)
             .find(|service| service_has_port(service, port))
-            .ok_or_else(missing)?;
-        let container = main_container(&set, &workload).ok_or_else(missing)?;
+            .ok_or_else(not_found_failure)?;
+        let container = main_container(&set, &workload).ok_or_else(not_found_failure)?;
 
         let Some(database) = configured.database.or(documented_database) else {
             let place = configured.place.clone();
@@ -177,6 +188,7 @@ impl ScenarioStage {
             place: configured.workload.place_of(&format!("{}/image", container.pointer)),
             place_of_database: configured.place.clone(),
             database,
+            // A fixture is a program of this crate that replaces an image.
             is_example: self.applied()?.fixtures.iter().any(|fixture| fixture.owner == key),
             endpoint: McpEndpoint {
                 url: format!("http://{}.{}:{port}", service.name(), service.namespace()),
@@ -190,7 +202,8 @@ impl ScenarioStage {
     }
 
     /// Selects the servers that [`EACH_SERVER`] stands for: those with the best [`test_rank`]. If
-    /// none can run, they are selected anyway, and starting the first reports why.
+    /// none can run, they are selected anyway, so that the attempt to start the first one reports
+    /// why.
     fn testable_servers(&self) -> StepResult<ServerSelection> {
         let mut servers = Vec::new();
         for (name, ..) in SERVERS {
@@ -216,8 +229,8 @@ impl ScenarioStage {
         Ok(ServerSelection { tested, untested })
     }
 
-    /// Returns the server's workload, scaled to one pod. A second pod could answer from its memory
-    /// for one that has lost its tenants.
+    /// Returns the server's workload, scaled to one pod. With two pods, one could still answer from
+    /// its memory, and so hide that the other has lost its tenants.
     pub(super) fn with_one_replica(&self, server: &TenantServer) -> StepResult<Object> {
         let Some(mut workload) = self.set()?.get(&server.workload).cloned() else {
             return Err(Failure::broken(format!("{} is not in its set", server.workload)));
@@ -249,6 +262,7 @@ impl ScenarioStage {
             evidence.secrets_of_header(name, value);
         }
 
+        // The configured arguments may hold secrets too. Any values will do for their placeholders.
         let values = PlaceholderValues::unreachable(server.kind, "tenant");
         let filled: Value = [&register.arguments, &call.arguments, environment]
             .into_iter()
@@ -273,15 +287,16 @@ impl ScenarioStage {
         }
     }
 
-    /// Waits until the server has exactly one pod, which is ready and is not the one with the uid
-    /// `replaced`. Returns that pod.
+    /// Waits until the server has exactly one pod, which is ready. If `replaced_uid` is given, the
+    /// pod must have another uid. Returns that pod.
     pub(super) async fn ready_pod(
         &mut self,
         server: &TenantServer,
-        replaced: Option<&Value>,
+        replaced_uid: Option<&Value>,
     ) -> StepResult<Value> {
         let is_compose = self.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
-        let is_done = |pods: &[Value], _| Ok(is_one_ready_pod(pods, replaced, is_compose));
+        let is_done =
+            |pods: &[Value], _desired_count| Ok(is_one_ready_pod(pods, replaced_uid, is_compose));
         let mut pods = self.await_pods(&server.workload, is_done).await?;
         Ok(pods.remove(0))
     }
@@ -339,10 +354,11 @@ fn has_redis_variable(set: &ManifestSet, container: &Container<'_>) -> bool {
     set.environment(container).iter().any(|variable| variable.name.starts_with("REDIS_"))
 }
 
-/// Orders servers by how much they are worth testing; the lowest rank is the best.
+/// Orders servers by how much they are worth testing. The lowest rank is the best, and `false` is
+/// lower than `true`.
 ///
-/// Servers that can run come first. Among them, the user's own come before our examples, and the
-/// two that the documents describe in detail come before the third.
+/// Servers that can run come first. Among them, the user's own come before example servers, and the
+/// two that the documents describe in detail come before `pdf-generator`.
 fn test_rank(applied: &Applied, server: &TenantServer) -> (bool, bool, bool) {
     (lacks_image(applied, server), server.is_example, server.kind == ServerKind::PdfGenerator)
 }
@@ -351,12 +367,12 @@ fn lacks_image(applied: &Applied, server: &TenantServer) -> bool {
     applied.without_program.iter().any(|entry| entry.owner == server.workload)
 }
 
-fn is_one_ready_pod(pods: &[Value], replaced: Option<&Value>, is_compose: bool) -> bool {
+fn is_one_ready_pod(pods: &[Value], replaced_uid: Option<&Value>, is_compose: bool) -> bool {
     let [pod] = pods else { return false };
 
     // Docker sends requests to an unhealthy container too.
     let is_ready = holds(pod, "Ready") || (is_compose && pod["status"]["phase"] == "Running");
-    let is_new = !is_terminating(pod) && replaced != Some(&pod["metadata"]["uid"]);
+    let is_new = !is_terminating(pod) && replaced_uid != Some(&pod["metadata"]["uid"]);
     is_ready && is_new
 }
 
@@ -389,12 +405,14 @@ pub(super) async fn running_servers(
     Ok(tested)
 }
 
+/// Starts the server at its first use in the scenario.
 async fn start_unless_running(world: &mut World, server: &TenantServer) -> StepResult {
     let state = world.state.get::<TenantsState>();
     if state.servers.contains_key(&server.name) {
         return Ok(());
     }
 
+    // An earlier step may have made this server's manifests from a template.
     let is_from_template = state.from_template.as_ref() == Some(&server.workload);
     if is_from_template && !server.is_example {
         let program = Capability::Program(server.workload.name.clone());
@@ -406,26 +424,28 @@ async fn start_unless_running(world: &mut World, server: &TenantServer) -> StepR
 
 /// Waits until the server's pod is ready.
 async fn wait_for_pod(world: &mut World, server: &TenantServer) -> StepResult {
-    // A crash on an injected `REDIS_PORT` is a single fault, which the step about that variable
-    // reports. Here it only skips the scenario.
-    let doubt = match world.stage.injected_port(&server.workload)? {
+    // Kubernetes sets `REDIS_PORT=tcp://…` for a Service named `redis`, which may crash the server.
+    // The step about that variable reports this once. Here the crash only skips the scenario.
+    let skip_reason = match world.stage.injected_port(&server.workload)? {
         Some(injected) if !server.is_example => Some(injected.message),
         _ => None,
     };
-    world.stage.ready_pod(server, None).await.map_err(|failure| failure.unless(doubt))?;
+    world.stage.ready_pod(server, None).await.map_err(|failure| failure.unless(skip_reason))?;
     Ok(())
 }
 
 /// Waits until the server speaks MCP, and fills in its endpoint and tools. They are discovered at
 /// the first use, and remembered for later steps.
 async fn connect(world: &mut World, server: &mut TenantServer) -> StepResult {
-    let Some(known) = world.state.get::<TenantsState>().servers.get(&server.name).cloned() else {
+    let Some(remembered_server) =
+        world.state.get::<TenantsState>().servers.get(&server.name).cloned()
+    else {
         find_endpoint(world, server).await?;
         world.state.get_mut::<TenantsState>().servers.insert(server.name.clone(), server.clone());
         return Ok(());
     };
 
-    *server = known;
+    *server = remembered_server;
     match list_tools(world, server).await? {
         Ok(_) => Ok(()),
         Err(ClientRejection { reason, .. }) => Err(server

@@ -1,5 +1,11 @@
-//! Steps that read and write tenants directly in Redis, bypassing their MCP server. They check what
-//! a server stores, and what it loads.
+//! Cucumber steps that read and write tenants directly in Redis, bypassing their MCP (Model Context
+//! Protocol) server. They check what a server stores, and what it loads.
+//!
+//! A *tenant* is a customer of such a server, stored as JSON under `mcp:SERVER:tenant:ID`. Its
+//! *backend* is its database or object store, which is marked with a *text*, such as a table name.
+//!
+//! A *violation* is a failure that counts against the server. `Failure::broken` only means that the
+//! step could not decide. `declare!` records what a step does, such as starting a backend.
 
 use super::{
     RegisteredTenant, TenantServer, TenantsState,
@@ -37,27 +43,31 @@ const NO_EXPIRY: i64 = -1;
 
 /// A tenant as its server stores it.
 ///
-/// The documents do not name the fields of the stored JSON. So steps that write tenants to Redis
-/// write copies of a sample, with another id.
+/// The design documents of the servers do not name the fields of the stored JSON. So a step that
+/// writes tenants to Redis first lets the server store one, and then writes copies of that sample
+/// with other ids.
 struct TenantSample {
     id: String,
+    /// The value that the server wrote to Redis.
     json: String,
+    /// The scenario's own record of the tenant.
     tenant: RegisteredTenant,
 }
 
 impl TenantSample {
     /// Returns the stored JSON for a copy with this id.
-    fn json_for(&self, tenant: &str) -> String {
-        let quoted = Value::from(tenant).to_string();
+    fn json_for(&self, copy_id: &str) -> String {
+        let quoted = Value::from(copy_id).to_string();
+        // The id is escaped for JSON, and goes between the quotes that are there already.
         let escaped = &quoted[1..quoted.len() - 1];
         self.json.replace(&self.id, escaped)
     }
 
     /// Returns the scenario's record for a copy with this id.
-    fn tenant_for(&self, tenant: &str) -> StepResult<RegisteredTenant> {
+    fn tenant_for(&self, copy_id: &str) -> StepResult<RegisteredTenant> {
         let mut copy = self.tenant.clone();
         if let ExpectedAnswer::Answer(answer) = &mut copy.expected {
-            *answer = serde_json::from_str(&answer.to_string().replace(&self.id, tenant))?;
+            *answer = serde_json::from_str(&answer.to_string().replace(&self.id, copy_id))?;
         }
         Ok(copy)
     }
@@ -156,13 +166,15 @@ async fn check_parameters(
 
     let Some(difference) = first_difference(tenant, &arguments, &stored) else { return Ok(()) };
     let message = format!("{key} in database {database} is not what was registered: {difference}");
+    // `titled` ignores a text that is unsuitable as a title, so the first call sets the fallback.
     Err(server
         .violation(message)
         .titled(&format!("{key} is not stored as it was registered"))
         .titled(&format!("the stored tenant {tenant:?} of {server} differs: {difference}")))
 }
 
-/// Lets the server store a tenant, and takes that entry out of Redis.
+/// Registers a tenant so that the server stores it, and then reads that entry and deletes it from
+/// Redis.
 async fn take_sample(
     world: &mut World,
     server: &TenantServer,
@@ -260,7 +272,7 @@ async fn the_tenant_is_stored_in_its_own_database(
         let database = SERVERS
             .iter()
             .find(|(name, ..)| *name == server.name)
-            .map_or(server.database, |(.., database)| *database);
+            .map_or(server.database, |(.., documented_database)| *documented_database);
         let result = check_key(world, &server, database, &server.redis_key(&tenant)).await;
         failures.extend(result.err());
     }
@@ -318,8 +330,8 @@ async fn the_server_stores_again(world: &mut World, server: String, seconds: u64
     Ok(())
 }
 
-/// Registers a new tenant, whose id ends in the number of the attempt. The result is ready if Redis
-/// then has that tenant.
+/// Registers a new tenant, whose id ends in the number of the attempt. Returns [`Look::Ready`] if
+/// Redis then has that tenant.
 async fn register_next_tenant(
     client: &Client,
     redis: &Endpoint,
@@ -352,13 +364,15 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
     for server in running_servers(world, &name).await? {
         let sample = take_sample(world, &server, None).await?;
         write_foreign_tenant(world, &server, &sample).await?;
+        // A bulk load runs the command once for each number, which replaces `{}`.
         let other_keys = Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEYS);
         data::load(world, server.database, other_keys, OTHER_KEYS).await?;
     }
 
     for server in running_servers(world, &name).await? {
         for number in 0..count {
-            // Two backends show whether each tenant gets its own pool back.
+            // The tenants alternate between two backends. That shows whether the server connects
+            // each one to its own backend again.
             let text = if number.is_multiple_of(2) { DEFAULT_TEXT } else { "invoices" };
             let tenant = format!("tenant{number}");
             register_tenant(world, &server, &tenant, Some(text)).await?;
@@ -375,7 +389,7 @@ declare!(redis_holds_tenants: StartsBackend);
 async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> StepResult {
     for server in running_servers(world, &server).await? {
         let mut sample = take_sample(world, &server, None).await?;
-        // The bulk load replaces each `{}` by a number, which must not hit an empty JSON object.
+        // The bulk load replaces each `{}` by a number. An empty JSON object must not be replaced.
         sample.json = sample.json.replace("{}", "{ }");
 
         write_numbered_tenants(world, &server, &sample, count).await?;
@@ -447,6 +461,7 @@ async fn the_server_has_these_tenants(
     server: String,
     count: usize,
 ) -> StepResult {
+    // Without any tenant the step would prove nothing, so the scenario must not pass.
     world.require_premise(Premise::AtLeastOne("tenant"), count > 0);
     for server in running_servers(world, &server).await? {
         let tenants = numbered_tenants(world, &server);

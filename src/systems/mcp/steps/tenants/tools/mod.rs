@@ -1,5 +1,9 @@
 //! Chooses a server's tools and guesses their arguments, from its answer to `tools/list`.
 //!
+//! The steps that test an MCP (Model Context Protocol) server need two of its tools: one that
+//! registers a *tenant* (a customer, with the address of its database or object store), and one
+//! that shows that the tenant works.
+//!
 //! Each server names its tools and arguments differently, so they are recognised by the words in
 //! their names. The result contains placeholders such as `{tenant}` and `{host}`, which are filled
 //! in for each call. Nothing here calls a tool.
@@ -72,8 +76,9 @@ impl ToolInvocation {
         lines
     }
 
-    /// Returns a copy with the other spelling of an object store's address, because no schema says
-    /// whether it starts with `http://`. Returns `None` if no argument is such an address.
+    /// Returns a copy in which the address of the object store is spelt the other way: as `{url}`
+    /// instead of `{endpoint}` (`host:port`), or the reverse. No schema says whether the address
+    /// must start with `http://`. Returns `None` if no argument is such an address.
     pub(super) fn with_other_endpoint(&self) -> Option<Self> {
         const ENDPOINT: &str = "\"{endpoint}\"";
         const URL: &str = "\"{url}\"";
@@ -93,7 +98,7 @@ impl ToolInvocation {
 /// The reason why a tool or an argument could not be discovered.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct DiscoveryError {
-    /// Continues "the … server".
+    /// A sentence without its subject, the server: `has no tool register_tenant`.
     pub(super) problem: String,
     /// Lines for the server's section of the config file, which the user must adapt.
     pub(super) lines: Vec<String>,
@@ -110,7 +115,7 @@ pub(super) fn discover(
 
     let mut arguments = ToolInputSchema { root: &tool.input_schema, kind, purpose }.arguments();
     arguments.retain(|name, _| !config.arguments.contains_key(name));
-    let unknown: Vec<String> = arguments
+    let unguessed_names: Vec<String> = arguments
         .iter()
         .filter(|(_, value)| is_incomplete(value))
         .map(|(name, _)| name.clone())
@@ -118,8 +123,8 @@ pub(super) fn discover(
     arguments.extend(config.arguments.clone());
     let invocation = ToolInvocation { tool: tool.name.clone(), arguments };
 
-    let problem = if !unknown.is_empty() {
-        format!("needs a value for {} in {}", unknown.join(" and "), tool.name)
+    let problem = if !unguessed_names.is_empty() {
+        format!("needs a value for {} in {}", unguessed_names.join(" and "), tool.name)
     } else if !names_tenant(&invocation.arguments) {
         format!("does not reveal which argument of {} takes \"{{tenant}}\"", tool.name)
     } else {
@@ -228,7 +233,8 @@ struct ToolInputSchema<'a> {
 impl<'a> ToolInputSchema<'a> {
     /// Guesses the tool's arguments. A required argument whose meaning is unknown is `null`.
     fn arguments(&self) -> Map<String, Value> {
-        self.guess_object(self.root, 0)
+        let depth = 0;
+        self.guess_object(self.root, depth)
     }
 
     /// Follows `$ref`, and unwraps an optional type.
@@ -256,10 +262,10 @@ impl<'a> ToolInputSchema<'a> {
         let required_names = schema["required"].as_array();
 
         let mut fields = Map::new();
-        for (name, declared) in properties {
+        for (name, unresolved_schema) in properties {
             let argument = ToolArgument {
                 name,
-                schema: self.resolve(declared),
+                schema: self.resolve(unresolved_schema),
                 is_required: required_names.is_some_and(|names| names.contains(&json!(name))),
                 siblings: properties,
             };
@@ -270,7 +276,7 @@ impl<'a> ToolInputSchema<'a> {
                 let value = guess.unwrap_or_else(|| argument.schema["enum"][0].clone());
                 fields.insert(name.clone(), value);
             } else if let Some(value) = guess
-                && value != declared["default"]
+                && value != unresolved_schema["default"]
             {
                 fields.insert(name.clone(), value);
             }
@@ -278,7 +284,7 @@ impl<'a> ToolInputSchema<'a> {
         fields
     }
 
-    /// Returns `None` if there is no guess for the argument.
+    /// Guesses one argument, or one field of an argument. Returns `None` if there is no guess.
     fn guess_value(&self, argument: &ToolArgument<'a>, depth: usize) -> Option<Value> {
         let is_object = argument.schema["properties"].is_object();
         if !is_object {
@@ -295,21 +301,21 @@ impl<'a> ToolInputSchema<'a> {
     /// Guesses an argument that is not an object, by the words in its name.
     fn guess_scalar(&self, argument: &ToolArgument<'_>) -> Option<Value> {
         let owned_words = words(argument.name);
-        let name: Vec<&str> = owned_words.iter().map(String::as_str).collect();
+        let name_words: Vec<&str> = owned_words.iter().map(String::as_str).collect();
 
-        if is_tenant_id(argument, &name) {
+        if is_tenant_id(argument, &name_words) {
             return Some(json!("{tenant}"));
         }
         if self.kind == ServerKind::PdfGenerator {
-            return guess_for_documents(argument, &name, self.purpose).map(Value::from);
+            return guess_for_documents(argument, &name_words, self.purpose).map(Value::from);
         }
-        if argument.is_required && matches!(name[..], ["schema"] | ["schema", "name"]) {
+        if argument.is_required && matches!(name_words[..], ["schema"] | ["schema", "name"]) {
             return Some(json!("public"));
         }
 
         // Only the registration may tell the server how to reach the tenant's backend.
         match self.purpose {
-            ToolPurpose::Register => guess_connection_setting(argument, &name, self.kind),
+            ToolPurpose::Register => guess_connection_setting(argument, &name_words, self.kind),
             ToolPurpose::Call => None,
         }
     }
@@ -355,10 +361,10 @@ impl ToolArgument<'_> {
     }
 }
 
-/// Whether the argument takes the tenant's id. Here and below, `name` is the argument's name, split
-/// into words.
-fn is_tenant_id(argument: &ToolArgument<'_>, name: &[&str]) -> bool {
-    match name {
+/// Whether the argument takes the tenant's id. Here and below, `name_words` is the argument's name,
+/// split into words.
+fn is_tenant_id(argument: &ToolArgument<'_>, name_words: &[&str]) -> bool {
+    match name_words {
         ["tenant"] | ["tenant", "id"] => argument.is_text(),
         ["tenant", "name"] => argument.is_required,
         ["id" | "name"] => argument.is_required && !argument.has_sibling(&["tenant"]),
@@ -366,10 +372,11 @@ fn is_tenant_id(argument: &ToolArgument<'_>, name: &[&str]) -> bool {
     }
 }
 
-/// Guesses an argument of a server that generates documents. Only required text gets a value.
+/// Guesses an argument of the PDF generator. Only a required argument that accepts any string gets
+/// a value.
 fn guess_for_documents(
     argument: &ToolArgument<'_>,
-    name: &[&str],
+    name_words: &[&str],
     purpose: ToolPurpose,
 ) -> Option<&'static str> {
     if !argument.is_required || !argument.is_text() {
@@ -385,7 +392,7 @@ fn guess_for_documents(
         SecretKind::Token,
         SecretKind::Key,
     ]);
-    match name {
+    match name_words {
         [.., last] if secret_words.contains(last) => Some("{password}"),
         _ => Some("{text}"),
     }
@@ -394,7 +401,7 @@ fn guess_for_documents(
 /// Guesses an argument that says how to connect to a database or an object store.
 fn guess_connection_setting(
     argument: &ToolArgument<'_>,
-    name: &[&str],
+    name_words: &[&str],
     kind: ServerKind,
 ) -> Option<Value> {
     if argument.has_type("boolean") {
@@ -402,11 +409,13 @@ fn guess_connection_setting(
         return has_any_word(argument.name, TLS_WORDS).then_some(json!(false));
     }
 
-    match name {
+    match name_words {
         [.., "port"] if argument.is_text() => Some(json!(port(kind).to_string())),
         [.., "port"] => Some(json!(port(kind))),
         ["sslmode"] | ["ssl", "mode"] => Some(json!("disable")),
-        _ if argument.is_text() => guess_connection_text(argument, name, kind).map(Value::from),
+        _ if argument.is_text() => {
+            guess_connection_text(argument, name_words, kind).map(Value::from)
+        }
         _ => None,
     }
 }
@@ -414,11 +423,11 @@ fn guess_connection_setting(
 /// Guesses a connection setting that accepts any string.
 fn guess_connection_text(
     argument: &ToolArgument<'_>,
-    name: &[&str],
+    name_words: &[&str],
     kind: ServerKind,
 ) -> Option<&'static str> {
     let password_words = usual_words(&[SecretKind::Password, SecretKind::Secret]);
-    let value = match name {
+    let value = match name_words {
         // Credentials
         [.., last] if password_words.contains(last) => "{password}",
         [.., "secret", "key"] | [.., "secret", "access", "key"] => "{password}",
