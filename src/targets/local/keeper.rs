@@ -1,9 +1,12 @@
 //! The keeper process: owns the user namespace and the run directory, starts the node, and cleans
 //! up when the node or the outer process is gone.
 //!
-//! A run has three processes. The user starts the outer process, which starts the keeper, which
-//! starts the node. The keeper stays outside the node's PID namespace, so it survives when
-//! everything in that namespace is killed.
+//! A run on the local target, which imitates a cluster on this machine, has three processes. The
+//! user starts the outer process, which starts the keeper, which starts the node. The node is the
+//! process in which the tests and all pods run. The keeper stays outside the node's PID namespace,
+//! so it survives when everything in that namespace is killed.
+//!
+//! To sweep is to remove the run directories that killed keepers have left behind.
 
 use super::{
     process, run_directory,
@@ -83,12 +86,15 @@ fn failed_at<E: Into<io::Error>>(
     move |error| KeeperFailure { stage, action, error: error.into() }
 }
 
-/// The main function of the keeper. `arguments` are passed on to the node.
-pub(super) fn run(orders: &KeeperOrders, arguments: &[OsString]) -> ExitCode {
+/// The main function of the keeper. `command_line` is passed on to the node.
+pub(super) fn run(keeper_arguments: &KeeperOrders, command_line: &[OsString]) -> ExitCode {
     process::name_process(c"conform-keeper");
 
-    // Opened for writing. The inherited descriptor stays open, because the node needs it too.
-    let mut status_pipe = match status::open_inherited(orders.status, true, true) {
+    // The inherited descriptor stays open, because the node needs it too.
+    let status_fd = keeper_arguments.status;
+    let for_writing = true;
+    let keep_open = true;
+    let mut status_pipe = match status::open_inherited(status_fd, for_writing, keep_open) {
         Ok(pipe) => pipe,
         Err(error) => {
             eprintln!("redis-conformance: the keeper cannot report: {error}");
@@ -96,7 +102,7 @@ pub(super) fn run(orders: &KeeperOrders, arguments: &[OsString]) -> ExitCode {
         }
     };
 
-    match try_run(orders, arguments, &mut status_pipe) {
+    match try_run(keeper_arguments, command_line, &mut status_pipe) {
         Ok(code) => code,
         Err(KeeperFailure { stage, action, error }) => {
             status::write_status(&mut status_pipe, &StartupStatus::failed(stage, action, &error));
@@ -105,60 +111,63 @@ pub(super) fn run(orders: &KeeperOrders, arguments: &[OsString]) -> ExitCode {
     }
 }
 
+/// Enters the user namespace, sweeps, runs the node in a new run directory, and cleans up.
 fn try_run(
-    orders: &KeeperOrders,
-    arguments: &[OsString],
+    keeper_arguments: &KeeperOrders,
+    command_line: &[OsString],
     status_pipe: &mut File,
 ) -> Result<ExitCode, KeeperFailure> {
-    let single_user_reason = enter_user_namespace(orders, status_pipe)?;
+    let single_user_reason = enter_user_namespace(keeper_arguments, status_pipe)?;
     let signals = block_signals()?;
     set_pdeathsig(ORPHANED)
         .map_err(failed_at(StartupStage::Start, "asking for word of the outer process"))?;
 
-    let (swept, failed) = run_directory::sweep(&orders.base);
+    let (swept, failed) = run_directory::sweep(&keeper_arguments.base);
     tracing::debug!(?swept, ?failed, "swept");
-    if orders.sweep {
+    if keeper_arguments.sweep {
         return Ok(report_sweep(&swept, &failed));
     }
 
-    let directory = RunDirectory::create(&orders.base)
+    let directory = RunDirectory::create(&keeper_arguments.base)
         .map_err(failed_at(StartupStage::RunDirectory, "making the run directory"))?;
-    let node_result = run_node(orders, &single_user_reason, directory.path(), arguments, &signals);
+    let node_result =
+        run_node(keeper_arguments, &single_user_reason, directory.path(), command_line, &signals);
 
     // Clean up even if the node failed, but report the node's failure first.
     if let Err(error) = remove_leftovers() {
         eprintln!("redis-conformance: the cache of images cannot be cleaned up: {error}");
     }
     let removal_result = directory.remove();
-    let code = node_result?;
+    let node_exit_code = node_result?;
     removal_result.map_err(failed_at(StartupStage::RunDirectory, "removing the run directory"))?;
-    Ok(ExitCode::from(code))
+    Ok(ExitCode::from(node_exit_code))
 }
 
 /// Creates the user namespace and waits for its id maps. Returns the reason why only a single user
 /// is mapped, or an empty string if many are.
 fn enter_user_namespace(
-    orders: &KeeperOrders,
+    keeper_arguments: &KeeperOrders,
     status_pipe: &mut File,
 ) -> Result<String, KeeperFailure> {
-    // Opened for reading. The inherited descriptor is closed.
-    let mut go_pipe = status::open_inherited(orders.go, false, false)
+    let for_writing = false;
+    let keep_open = false;
+    let mut confirmation_pipe = status::open_inherited(keeper_arguments.go, for_writing, keep_open)
         .map_err(failed_at(StartupStage::Start, "opening the outer process's pipe"))?;
     unshare(CloneFlags::CLONE_NEWUSER)
         .map_err(failed_at(StartupStage::UserNamespace, "making a user namespace"))?;
 
-    // This follows `unshare`, which may clear the setting. SIGKILL is enough for now, because there
-    // is nothing to clean up yet.
+    // The parent-death signal is set after `unshare`, which may clear it. SIGKILL is enough for
+    // now, because there is nothing to clean up yet.
     set_pdeathsig(Signal::SIGKILL)
         .map_err(failed_at(StartupStage::Start, "asking to die with the outer process"))?;
-    if getppid() != Pid::from_raw(orders.outer) {
+    if getppid() != Pid::from_raw(keeper_arguments.outer) {
         return Err(KeeperFailure::outer_process_gone());
     }
 
     // The outer process now writes the id maps, and replies when it is done.
     status::write_status(status_pipe, &StartupStatus::Unshared);
     let mut reply = String::new();
-    go_pipe
+    confirmation_pipe
         .read_to_string(&mut reply)
         .map_err(failed_at(StartupStage::Start, "reading the outer process's word"))?;
     match reply.strip_prefix("mapped:") {
@@ -186,10 +195,10 @@ fn block_signals() -> Result<SigSet, KeeperFailure> {
 
 /// Runs the node in a new PID namespace and returns its exit code.
 fn run_node(
-    orders: &KeeperOrders,
+    keeper_arguments: &KeeperOrders,
     single_user_reason: &str,
     directory: &Path,
-    arguments: &[OsString],
+    command_line: &[OsString],
     signals: &SigSet,
 ) -> Result<u8, KeeperFailure> {
     unshare(CloneFlags::CLONE_NEWPID)
@@ -197,41 +206,41 @@ fn run_node(
 
     let keeper_started = process::read_start_time(Path::new("/proc/self/stat"))
         .map_err(failed_at(StartupStage::Start, "reading /proc/self/stat"))?;
-    let node_orders = this_node::NodeOrders {
-        status: orders.status,
+    let node_arguments = this_node::NodeOrders {
+        status: keeper_arguments.status,
         keeper: std::process::id(),
         keeper_started,
         directory: directory.to_owned(),
         single_user: single_user_reason.to_owned(),
-        outer: orders.outer,
+        outer: keeper_arguments.outer,
     };
-    let mut node = spawn_node(&node_orders, arguments)?;
+    let mut node = spawn_node(&node_arguments, command_line)?;
 
     // Checked after `set_pdeathsig`, so that an earlier death of the outer process is noticed too.
-    let outer_is_gone = getppid() != Pid::from_raw(orders.outer);
+    let outer_is_gone = getppid() != Pid::from_raw(keeper_arguments.outer);
     supervise(&mut node, signals, outer_is_gone)
         .map_err(failed_at(StartupStage::Start, "waiting for the node"))
 }
 
 fn spawn_node(
-    orders: &this_node::NodeOrders,
-    arguments: &[OsString],
+    node_arguments: &this_node::NodeOrders,
+    command_line: &[OsString],
 ) -> Result<Child, KeeperFailure> {
     // Temporary files go into the run directory, so that a killed run leaves none behind.
-    let temp_dir = orders.directory.join("tmp");
+    let temp_dir = node_arguments.directory.join("tmp");
     std::fs::DirBuilder::new()
         .mode(0o700)
         .create(&temp_dir)
         .map_err(failed_at(StartupStage::Start, "making a directory for temporary files"))?;
 
-    let orders_json = serde_json::to_string(orders)
+    let arguments_json = serde_json::to_string(node_arguments)
         .map_err(io::Error::other)
         .map_err(failed_at(StartupStage::Start, "writing orders"))?;
     Command::new("/proc/self/exe")
         .env("TMPDIR", temp_dir)
         .arg(this_node::NODE_ARGUMENT)
-        .arg(orders_json)
-        .args(arguments)
+        .arg(arguments_json)
+        .args(command_line)
         .spawn()
         .map_err(failed_at(StartupStage::PidNamespace, "starting the node"))
 }
@@ -266,7 +275,8 @@ fn supervise(node: &mut Child, signals: &SigSet, outer_is_gone: bool) -> io::Res
 
 /// Kills the node because the keeper received `signal`. Returns the exit code of the run.
 fn force_stop(node: &mut Child, signal: Signal) -> io::Result<u8> {
-    // `timeout` sends SIGTERM twice: to the program, and again to its process group.
+    // The command `timeout` sends SIGTERM twice: to the program, and again to its process group. So
+    // a second SIGTERM first gives the node time to finish.
     if signal == Signal::SIGTERM
         && let Some(exit_status) = wait_for_report(node)?
     {
@@ -305,7 +315,8 @@ fn wait_for_handler(node: Pid, signal: Signal) -> io::Result<()> {
     Ok(())
 }
 
-/// Ready when the process handles the signal, or has exited and so cannot miss it.
+/// Reads `/proc/PID/status` once. Is ready if the process handles the signal, or if it has exited
+/// and so cannot miss the signal.
 fn poll_handler(status_file: &Path, signal: Signal) -> Look<()> {
     let Ok(proc_status) = std::fs::read_to_string(status_file) else { return Look::Ready(()) };
 
@@ -330,6 +341,7 @@ fn exit_code(exit_status: ExitStatus) -> u8 {
     u8::try_from(code).unwrap_or(u8::MAX)
 }
 
+/// Prints the removed directories and the failures of a sweep, and returns the exit code for it.
 fn report_sweep(swept: &[PathBuf], failures: &[String]) -> ExitCode {
     for path in swept {
         println!("{}", path.display());

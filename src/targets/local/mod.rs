@@ -1,8 +1,10 @@
 //! This machine as a cluster: pods are processes in namespaces of their own.
 //!
-//! `node` and `keeper` enter the namespaces in which everything runs. `runtime` creates sandboxes,
-//! networks and processes, and knows nothing of Kubernetes. `control` is the API server, the
-//! controllers and the kubelet.
+//! This is the local target, one of the environments in which a scenario can run its manifests.
+//!
+//! The modules `node` and `keeper` enter the Linux namespaces in which everything runs. `runtime`
+//! creates sandboxes, networks and processes, and knows nothing of Kubernetes. `control` is the API
+//! server, the controllers and the kubelet.
 
 pub mod control;
 mod id_map;

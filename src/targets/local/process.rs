@@ -1,4 +1,4 @@
-//! Names and identifies the processes of a run.
+//! Names and identifies the processes of this tool that run a cluster on this machine.
 
 use nix::unistd::Pid;
 use std::{fs, io, path::Path, process::Child};
@@ -6,7 +6,8 @@ use std::{fs, io, path::Path, process::Child};
 /// The index of `starttime` in `/proc/PID/stat`, counted from the field after the program's name.
 const START_TIME_INDEX: usize = 19;
 
-/// Sets the name that `ps` and `top` show for this process. It would otherwise be "exe".
+/// Sets the name that `ps` and `top` show for this process. It would otherwise be "exe", because
+/// the process is started as `/proc/self/exe`.
 pub(super) fn name_process(name: &std::ffi::CStr) {
     if let Err(error) = nix::sys::prctl::set_name(name) {
         tracing::debug!(%error, "the process keeps its name");

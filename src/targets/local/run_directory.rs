@@ -1,8 +1,9 @@
 //! Creates, locks and removes the directory of a run, and sweeps up the directories of killed runs.
 //!
-//! A run directory is in use exactly as long as its `lock` file is locked. The kernel releases that
-//! lock when the keeper dies, however it dies. All run directories share a parent, the base, which
-//! has a `lock` file of its own.
+//! A run on this machine keeps its files in its run directory. The keeper is the helper process
+//! that owns that directory. The directory is in use exactly as long as its `lock` file is locked,
+//! and the kernel releases that lock when the keeper dies, however it dies. All run directories
+//! share a parent, the base, which has a `lock` file of its own.
 
 use crate::base::wait::{Look, TimedOut, Until};
 use nix::{
@@ -71,15 +72,15 @@ impl RunDirectory {
 /// When no candidate is writable. The message has the error for each of them.
 pub(super) fn base() -> Result<PathBuf, String> {
     let mut errors = Vec::new();
-    let mut in_memory = Vec::new();
+    let mut bases_in_memory = Vec::new();
     for path in candidate_bases() {
         match prepare_base(&path) {
             Ok(BackingStorage::Disk) => return Ok(path),
-            Ok(BackingStorage::Memory) => in_memory.push(path),
+            Ok(BackingStorage::Memory) => bases_in_memory.push(path),
             Err(error) => errors.push(format!("{}: {error}", path.display())),
         }
     }
-    in_memory.into_iter().next().ok_or_else(|| errors.join("; "))
+    bases_in_memory.into_iter().next().ok_or_else(|| errors.join("; "))
 }
 
 /// Returns all existing bases that may hold run directories of this user.
@@ -188,8 +189,8 @@ fn remove_with_cgroups(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes a run directory, its lock file last. Once the lock file is gone, the run needs nothing
-/// in the directory, and any other run that finds the directory may remove it too.
+/// Removes a run directory. The lock file goes last: once it is gone, the run needs nothing in the
+/// directory, and any other run that finds the directory may remove it too.
 fn remove_directory(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;

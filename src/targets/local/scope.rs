@@ -1,5 +1,5 @@
-//! Moves a run into a scope unit of the user's systemd. A login session may not create cgroups, so
-//! a run that stayed in it could not limit memory.
+//! Moves a run of this tool into a scope unit of the user's systemd. A login session may not create
+//! cgroups, so a run that stayed in the session could not limit the memory of its containers.
 
 use crate::base::wait::{Look, Until};
 use anyhow::ensure;
@@ -50,6 +50,7 @@ fn start_scope(unit: &str, pid: Pid) -> anyhow::Result<()> {
     let output = Command::new("busctl")
         .args(["--user", &format!("--timeout={}", TIMEOUT.as_secs()), "call"])
         .args(MANAGER)
+        // The method, its D-Bus signature, the unit's name, and the mode for a conflicting job.
         .args(["StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail"])
         // Three properties, each with its name, D-Bus type and value.
         .arg("3")

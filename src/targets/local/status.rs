@@ -1,5 +1,8 @@
 //! The pipe on which the keeper and the node report their startup progress to the outer process.
 //!
+//! A run on this machine has three processes. The user starts the outer process. That starts the
+//! keeper, which cleans up, and the keeper starts the node, in which the tests and all pods run.
+//!
 //! Each report is one line of JSON. This module only carries the reports; the outer process decides
 //! how to react.
 
@@ -14,7 +17,8 @@ use std::{
     os::fd::{AsRawFd, OwnedFd},
 };
 
-/// The stage of the startup that failed. The outer process picks a remedy by it.
+/// The stage of the startup that failed. The outer process uses it to choose its advice for the
+/// user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum StartupStage {
     /// Creating the user namespace.
@@ -97,10 +101,13 @@ impl InheritedPipe {
 
 /// Reopens an inherited end of a pipe, with close-on-exec set.
 ///
-/// It is opened for writing if `write` is set, and for reading otherwise. `keep_open` leaves the
-/// inherited descriptor open for the next child process.
-pub(super) fn open_inherited(fd: i32, write: bool, keep_open: bool) -> io::Result<File> {
-    let file = File::options().read(!write).write(write).open(format!("/proc/self/fd/{fd}"))?;
+/// It is opened for writing if `for_writing` is set, and for reading otherwise. `keep_open` leaves
+/// the inherited descriptor open for the next child process.
+pub(super) fn open_inherited(fd: i32, for_writing: bool, keep_open: bool) -> io::Result<File> {
+    let file = File::options()
+        .read(!for_writing)
+        .write(for_writing)
+        .open(format!("/proc/self/fd/{fd}"))?;
     if !keep_open {
         close(fd)?;
     }

@@ -1,6 +1,8 @@
 //! The arguments that the node process was started with, for the code that runs in it.
 //!
-//! The node is the process in which the tests and all pods run. The keeper starts it.
+//! On the local target, which imitates a cluster on this machine, the node is the process in which
+//! the tests and all pods run. It is started by the keeper, a helper process that cleans up after
+//! it.
 
 use std::{
     path::{Path, PathBuf},
@@ -21,7 +23,7 @@ pub(super) struct NodeOrders {
     pub(super) keeper_started: u64,
     /// The run directory.
     pub(super) directory: PathBuf,
-    /// The reason why only a single user is mapped. Empty if many are.
+    /// The reason why the user namespace maps only a single user id. Empty if it maps many.
     pub(super) single_user: String,
     /// The PID of the process that the user started, outside the node's PID namespace.
     pub(super) outer: i32,
@@ -30,6 +32,7 @@ pub(super) struct NodeOrders {
 /// Set once, when the node starts. Empty in every other process.
 pub(super) static NODE: OnceLock<ThisNode> = OnceLock::new();
 
+/// The facts about the node that are known once it has started.
 pub(super) struct ThisNode {
     pub(super) orders: NodeOrders,
     /// The node's own PID, outside its PID namespace.

@@ -1,4 +1,5 @@
-//! Allocates the ClusterIPs and node ports of Services, so that no two Services share one.
+//! Allocates the ClusterIPs and node ports of Services, so that no two Services share one. This is
+//! a part of the API server that this tool imitates for a cluster on this machine.
 
 use super::{
     admission::invalid,
@@ -30,6 +31,8 @@ pub(super) fn carry_over(live: &Value, service: &mut Value) {
     carry_over_node_ports(live, service);
 }
 
+/// Gives each port without a `nodePort` the one that it has in the `live` Service. If the new type
+/// has no node ports, removes them instead, unless the update requests new ones.
 fn carry_over_node_ports(live: &Value, service: &mut Value) {
     let needs_node_ports = type_has_node_ports(service);
     let requested = node_ports(service);
@@ -87,8 +90,8 @@ fn assign_cluster_ip(service: &mut Value, used_ips: &BTreeSet<String>) -> Result
     Ok(())
 }
 
-/// Picks from the upper band of the range, as the API server does. The lower band stays free for
-/// addresses that manifests request.
+/// Returns an unused ClusterIP from the upper band of the range, as the API server does. The lower
+/// band stays free for addresses that manifests request.
 fn free_cluster_ip(used_ips: &BTreeSet<String>) -> Option<String> {
     (1..=u16::MAX)
         .map(u16::to_be_bytes)

@@ -1,5 +1,6 @@
-//! Creates and updates objects as the API server does: merges them, fills in defaults and runs
-//! admission. The tests in `differential` compare the results with a real API server's.
+//! Creates and updates the objects of the cluster that this tool imitates on this machine. As a
+//! real API server does, it merges them, fills in defaults and runs admission. The tests in the
+//! module `differential` compare the results with those of a real API server.
 
 use super::{
     addresses, admission,
@@ -23,12 +24,12 @@ const READ_ONLY_METADATA: [&str; 7] = [
     "namespace",
 ];
 
-/// Creates or updates one object by server-side apply. `toleration` is how long pods tolerate an
-/// unreachable node.
+/// Creates or updates one object by server-side apply. `lost_node_toleration` is how long pods
+/// tolerate an unreachable node.
 pub(super) fn server_side_apply(
     store: &ClusterStore,
     manifest: &Value,
-    toleration: Duration,
+    lost_node_toleration: Duration,
 ) -> Result<Arc<Value>, ApiRefusal> {
     let mut manifest = manifest.clone();
     drop_nulls(&mut manifest);
@@ -49,9 +50,9 @@ pub(super) fn server_side_apply(
     let stored = match store.get(&key) {
         Some(live) => {
             let merged = merge::apply(&live, &store.last_applied(&key), &manifest);
-            update(store, &live, merged, toleration)?
+            update(store, &live, merged, lost_node_toleration)?
         }
-        None => create(store, manifest.clone(), toleration)?,
+        None => create(store, manifest.clone(), lost_node_toleration)?,
     };
     store.set_last_applied(key, manifest);
     Ok(stored)
@@ -81,11 +82,11 @@ fn check_namespace(
 fn create(
     store: &ClusterStore,
     mut object: Value,
-    toleration: Duration,
+    lost_node_toleration: Duration,
 ) -> Result<Arc<Value>, ApiRefusal> {
     match text(&object, "/kind") {
         "Namespace" => return add_namespace(store, object),
-        "Pod" => return pods::create(store, object, toleration),
+        "Pod" => return pods::create(store, object, lost_node_toleration),
         "PersistentVolumeClaim" => return admit_claim(store, object),
         _ => {}
     }
@@ -127,7 +128,7 @@ pub(super) fn update(
     store: &ClusterStore,
     live: &Value,
     mut updated: Value,
-    toleration: Duration,
+    lost_node_toleration: Duration,
 ) -> Result<Arc<Value>, ApiRefusal> {
     let key = json::key(live);
     for field in READ_ONLY_METADATA {
@@ -140,10 +141,11 @@ pub(super) fn update(
     defaults::fill(&mut updated);
     match key.kind.as_str() {
         "Service" => addresses::carry_over(live, &mut updated),
-        "Pod" => pods::tolerate_lost_nodes(&mut updated, toleration),
+        "Pod" => pods::tolerate_lost_nodes(&mut updated, lost_node_toleration),
         _ => {}
     }
 
+    // The updated object must also pass the checks for a new one.
     admission::check_new(&updated)?;
     admission::check_change(live, &updated, store)?;
     if key.kind == "PersistentVolumeClaim" && updated["spec"] != live["spec"] {

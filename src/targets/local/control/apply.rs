@@ -1,8 +1,12 @@
-//! Applies manifests to the local cluster.
+//! Applies manifests to the local cluster, which this tool imitates on this machine.
 //!
-//! All objects are checked first. An object that needs an unsupported feature is refused, and
-//! anything that is only ignored is recorded as an assumption. The objects are then adapted to this
-//! machine and sent to the API server.
+//! All objects are checked first. An object that needs an unsupported feature is refused. Anything
+//! that is only ignored is recorded as an assumption: a known difference between this run and a
+//! real cluster. The objects are then adapted to this machine and sent to the API server.
+//!
+//! A container runs its real image if that was pulled. Otherwise it may run a stand-in, a program
+//! of this machine that takes the image's place. [`Programs`] knows what runs for each image. A
+//! remark is a sentence for the report.
 
 use super::{
     api, autoscaler,
@@ -33,6 +37,7 @@ const MAX_PODS: u64 = 200;
 
 /// Applies all objects. If one of them is not supported here, applies none.
 pub(super) fn apply(cluster: &LocalCluster, objects: &[Object]) -> Result<Applied, TargetError> {
+    // The stand-in for Redis must be new enough for every setting that the objects name.
     for object in objects {
         cluster.programs().require_settings_of(&object.json);
     }
@@ -40,7 +45,8 @@ pub(super) fn apply(cluster: &LocalCluster, objects: &[Object]) -> Result<Applie
 
     let mut applied = Applied::default();
     for object in objects {
-        if let Some(invalid_field) = object.misfits().into_iter().next() {
+        let schema_violations = object.misfits();
+        if let Some(invalid_field) = schema_violations.into_iter().next() {
             return Err(refusal_error(object, &ApiRefusal::Invalid(invalid_field)));
         }
         check_support(cluster, objects, object, &mut applied)?;
@@ -165,39 +171,41 @@ fn check_support(
     Ok(())
 }
 
-/// Checks the pods of a workload. An object without a pod spec passes.
+/// Fails if the pods of a workload cannot run here, and records how they differ from pods on a real
+/// cluster. An object without a pod spec passes.
 fn check_workload(
     cluster: &LocalCluster,
     objects: &[Object],
     object: &Object,
     applied: &mut Applied,
 ) -> Result<(), Unsupported> {
-    let Some(pointer) = fields::pod_spec(text(&object.json, "/kind")) else { return Ok(()) };
-    let Some(spec) = object.json.pointer(pointer) else { return Ok(()) };
+    let Some(spec_pointer) = fields::pod_spec(text(&object.json, "/kind")) else { return Ok(()) };
+    let Some(pod_spec) = object.json.pointer(spec_pointer) else { return Ok(()) };
     let programs = cluster.programs().clone();
     let will_run = |container: &Value| {
-        !kernel_tuning::is_left_out(spec, container)
+        !kernel_tuning::is_left_out(pod_spec, container)
             && programs.image(text(container, "/image")).is_ok()
     };
 
     let mut assumptions = fields::classify(object, &will_run)?;
-    assumptions.extend(kernel_tuning::assumptions_for_skipped(object, pointer));
-    if list(spec, "/containers").iter().any(has_redis_image) {
+    assumptions.extend(kernel_tuning::assumptions_for_skipped(object, spec_pointer));
+    // A difference in an application voids no verdict about Redis.
+    if list(pod_spec, "/containers").iter().any(has_redis_image) {
         applied.assumed.extend(assumptions);
     } else {
         applied.assumed.extend(assumptions.into_iter().map(Assumption::in_application));
     }
 
     check_replica_count(object)?;
-    for container in list(spec, "/containers").iter().chain(list(spec, "/initContainers")) {
-        if !kernel_tuning::is_left_out(spec, container) {
+    for container in list(pod_spec, "/containers").iter().chain(list(pod_spec, "/initContainers")) {
+        if !kernel_tuning::is_left_out(pod_spec, container) {
             resolve_image(&programs, object, container, applied)?;
         }
     }
 
-    note_ignored_requests(spec, &will_run, applied);
-    check_users(objects, object, spec, &will_run, applied)?;
-    note_polled_memory_limits(spec, &will_run, applied);
+    note_ignored_requests(pod_spec, &will_run, applied);
+    check_users(objects, object, pod_spec, &will_run, applied)?;
+    note_polled_memory_limits(pod_spec, &will_run, applied);
     Ok(())
 }
 
@@ -248,24 +256,31 @@ fn resolve_image(
     } else {
         applied.stand_ins.insert(image.to_owned());
     }
+    // A fixture is an example application that comes with this tool.
     if let Some(program) = resolved.fixture {
         applied.fixtures.push(Fixture { owner: workload.key(), program: program.to_owned() });
     }
     Ok(())
 }
 
-/// Returns the error of a failed pull, or else `reason` if it has a remedy for this very image.
+/// Explains why nothing runs for an image. Returns the error of a failed pull. Otherwise returns
+/// `reason`, but only for the images for which it gives specific advice: well-known public ones,
+/// and those that Compose builds.
 fn explain_missing_image(programs: &Programs, image: &str, reason: String) -> Option<String> {
     if let Some(Err(pull_error)) = programs.fetched(image) {
         return Some(pull_error);
     }
-    let has_own_remedy =
+    let has_specific_advice =
         Programs::is_published(image) || BuiltImage::from_reference(image).is_some();
-    has_own_remedy.then_some(reason)
+    has_specific_advice.then_some(reason)
 }
 
-fn note_ignored_requests(spec: &Value, will_run: &dyn Fn(&Value) -> bool, applied: &mut Applied) {
-    let containers = list(spec, "/containers");
+fn note_ignored_requests(
+    pod_spec: &Value,
+    will_run: &dyn Fn(&Value) -> bool,
+    applied: &mut Applied,
+) {
+    let containers = list(pod_spec, "/containers");
     if containers.iter().any(|container| sets_resources(container) && will_run(container)) {
         let message = "Requests of CPU and memory are not counted: each node here takes any \
                        number of pods, and CPU is not limited.";
@@ -286,13 +301,13 @@ fn sets_resources(container: &Value) -> bool {
 fn check_users(
     objects: &[Object],
     workload: &Object,
-    spec: &Value,
+    pod_spec: &Value,
     will_run: &dyn Fn(&Value) -> bool,
     applied: &mut Applied,
 ) -> Result<(), Unsupported> {
     let Err(reason) = &runtime::facts().run_as_user else { return Ok(()) };
 
-    if list(spec, "/containers").iter().any(will_run) {
+    if list(pod_spec, "/containers").iter().any(will_run) {
         let message = format!(
             "All containers run as the one user that there is here, the official Redis image's \
              too: {reason}"
@@ -313,9 +328,10 @@ fn check_users(
     }
 }
 
-/// Notes that memory limits are polled, if the kernel cannot enforce them on this machine.
+/// If the kernel cannot enforce memory limits on this machine, notes that this tool polls the
+/// containers' memory instead.
 fn note_polled_memory_limits(
-    spec: &Value,
+    pod_spec: &Value,
     will_run: &dyn Fn(&Value) -> bool,
     applied: &mut Applied,
 ) {
@@ -323,7 +339,8 @@ fn note_polled_memory_limits(
         return;
     }
 
-    let mut containers = list(spec, "/initContainers").iter().chain(list(spec, "/containers"));
+    let mut containers =
+        list(pod_spec, "/initContainers").iter().chain(list(pod_spec, "/containers"));
     let has_memory_limit = containers
         .any(|container| json::has(container, "/resources/limits/memory") && will_run(container));
     if has_memory_limit {

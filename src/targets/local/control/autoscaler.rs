@@ -1,5 +1,6 @@
-//! Imitates a HorizontalPodAutoscaler. Nothing measures load here, so an autoscaler only keeps the
-//! replicas of its workload between its minimum and maximum.
+//! Imitates a HorizontalPodAutoscaler in the cluster that this tool runs on this machine. Nothing
+//! measures load here, so an autoscaler only keeps the replicas of its workload between its minimum
+//! and maximum.
 
 use super::{
     cluster::LocalCluster,
@@ -12,7 +13,7 @@ use crate::{
 use serde_json::Value;
 
 /// Returns the Redis workload that the autoscaler targets, among `objects` and the objects applied
-/// earlier. More pods of that workload would change its verdict.
+/// earlier. More pods of that workload would change the results of its tests.
 pub(super) fn scaled_redis(
     cluster: &LocalCluster,
     objects: &[Object],
@@ -59,6 +60,6 @@ fn runs_redis(workload: &Value) -> bool {
 
 fn is_redis_container(container: &Value) -> bool {
     let command_line = format!("{}{}", container["command"], container["args"]);
-    ImageRef::parse(text(container, "/image")).family().is_some()
-        || mentions_redis_with(&command_line, "-server")
+    let has_known_redis_image = ImageRef::parse(text(container, "/image")).family().is_some();
+    has_known_redis_image || mentions_redis_with(&command_line, "-server")
 }

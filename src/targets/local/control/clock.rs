@@ -1,4 +1,5 @@
-//! Writes and reads the timestamps of API objects, such as `2006-01-02T15:04:05Z`.
+//! Writes and reads the timestamps of Kubernetes objects, such as `2006-01-02T15:04:05Z`, for the
+//! cluster that this tool imitates on this machine.
 
 use crate::base::time;
 use serde_json::Value;

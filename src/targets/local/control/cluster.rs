@@ -1,5 +1,5 @@
-//! The state of one local cluster, shared by its API server, controllers and kubelets: the objects,
-//! the network and the nodes.
+//! The state of one local cluster, which this tool imitates on this machine. Its API server,
+//! controllers and kubelets share this state: the objects, the network and the nodes.
 
 use super::{
     addresses, api,
@@ -32,7 +32,8 @@ use tokio::{sync, sync::RwLock};
 pub(super) struct LocalCluster {
     pub(super) store: ClusterStore,
     pub(super) options: LocalOptions,
-    /// The programs of `options`, adjusted to the settings that the applied objects need.
+    /// Decides which program runs for each image. It starts as that of `options`, and is adjusted
+    /// to the Redis settings that the applied objects need.
     programs: Mutex<Programs>,
     pub(super) nodes: NodePower,
     pub(super) network: Arc<Network>,
@@ -45,12 +46,15 @@ pub(super) struct LocalCluster {
     pub(super) resizable_volumes: AtomicBool,
     /// The waits that kubelets may shorten.
     pub(super) skip: Mutex<Skip>,
-    /// See [`crate::targets::Target::skipped_until`].
+    /// For each pod that became ready early because waits were shortened, the time at which a real
+    /// cluster would have reported it ready. See [`crate::targets::Target::skipped_until`].
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
     /// The orders to stop, start or recreate a container that no kubelet has completed yet.
     pub(super) orders: sync::watch::Sender<BTreeMap<ContainerRef, Order>>,
+    /// The pods that were removed as by `docker compose down`.
     pub(super) removals: RemovedPods,
-    /// The first error of a kubelet in executing an order. The scenario then proves nothing.
+    /// The first error that a kubelet had while it executed one of the `orders`. If there is one,
+    /// the scenario proves nothing.
     pub(super) failed_order: OnceLock<String>,
     /// The NetworkPolicy rules in force. Stays locked while the network is updated.
     isolations: sync::Mutex<Vec<Isolation>>,
@@ -63,6 +67,7 @@ impl LocalCluster {
         let node_names: Vec<String> =
             (1..=options.nodes).map(|number| format!("node-{number}")).collect();
 
+        // The observer is an extra node for the client pods of this tool. It has no Node object.
         let cluster = Self {
             store: ClusterStore::new(),
             nodes: NodePower::new(node_names.iter().cloned().chain([OBSERVER.to_owned()])),

@@ -1,7 +1,11 @@
 //! Makes the pods of a Compose service behave like Docker containers.
 //!
-//! A Compose service runs here as a Deployment. Its lifecycle (restart policy, dependencies and
-//! addresses) goes into an annotation of the pod, where the kubelet and the network read it.
+//! In the cluster that this tool imitates on this machine, a Compose service runs as a Deployment.
+//! Its lifecycle (restart policy, dependencies and addresses) goes into an annotation of the pod,
+//! where the kubelet and the network read it.
+//!
+//! An [`Assumption`] records a difference between this run and real Docker. With
+//! `VerdictEffect::Helps`, a pass may depend on that difference, and the report says so.
 
 use super::{
     json::{self, key_of, list, text},
@@ -70,22 +74,23 @@ pub(super) fn read_from_pod(pod: &Value) -> Option<ContainerLifecycle> {
     serde_json::from_str(annotation).ok()
 }
 
-/// Writes the lifecycle of a Compose service into the pod template of `outgoing`. Returns an
-/// assumption if the service relies on Docker Desktop.
+/// Writes the lifecycle of a Compose service into the pod template of `outgoing`, the JSON that is
+/// applied for the service. Returns an assumption if the service relies on Docker Desktop.
 pub(super) fn write_to_template(service: &Object, outgoing: &mut Value) -> Option<Assumption> {
-    let life = service.compose_lifecycle()?;
+    let lifecycle = service.compose_lifecycle()?;
     let template = &mut outgoing["spec"]["template"];
 
-    template["metadata"]["annotations"][LIFECYCLE_ANNOTATION] = json!(life).to_string().into();
-    for (name, address) in &life.wiring.hosts {
+    template["metadata"]["annotations"][LIFECYCLE_ANNOTATION] = json!(lifecycle).to_string().into();
+    let extra_hosts = &lifecycle.wiring.hosts;
+    for (name, address) in extra_hosts {
         json::list_mut(&mut template["spec"]["hostAliases"])
             .push(json!({ "ip": address, "hostnames": [name] }));
     }
-    if !life.is_for_swarm {
+    if !lifecycle.is_for_swarm {
         prefer_host_node(&mut template["spec"]);
     }
 
-    assumed_docker_desktop(service, &life, &template["spec"])
+    assumed_docker_desktop(service, &lifecycle, &template["spec"])
 }
 
 fn prefer_host_node(pod_spec: &mut Value) {
@@ -100,11 +105,11 @@ fn prefer_host_node(pod_spec: &mut Value) {
 /// that name in `extra_hosts`.
 fn assumed_docker_desktop(
     service: &Object,
-    life: &ContainerLifecycle,
+    lifecycle: &ContainerLifecycle,
     pod_spec: &Value,
 ) -> Option<Assumption> {
-    let uses_host_name = life.wiring.host_names.iter().any(|name| name == HOST_NAME);
-    if !uses_host_name || life.wiring.hosts.contains_key(HOST_NAME) {
+    let uses_host_name = lifecycle.wiring.host_names.iter().any(|name| name == HOST_NAME);
+    if !uses_host_name || lifecycle.wiring.hosts.contains_key(HOST_NAME) {
         return None;
     }
 
@@ -122,7 +127,8 @@ fn assumed_docker_desktop(
     Some(if runs_redis(pod_spec) { assumption } else { assumption.in_application() })
 }
 
-/// Returns an assumption if an address in the project is taken to be that of the Docker host.
+/// Returns an assumption if this tool takes an IP address in the Compose project to be that of the
+/// Docker host.
 pub(super) fn assumed_host(service: &Object) -> Option<Assumption> {
     let host = service.compose_lifecycle()?.wiring.assumed_host?;
     Some(host.assumption())

@@ -1,4 +1,5 @@
-//! Records Kubernetes events. A repeated event raises the count of the first one.
+//! Records Kubernetes events in the cluster that this tool imitates on this machine. A repeated
+//! event raises the count of the first one.
 
 use super::{
     clock,
@@ -27,26 +28,27 @@ impl EventType {
     }
 }
 
-/// Records an event about `object`. `source` is the component that reports it.
+/// Records an event about `object`. `component` is the one that reports it, such as the kubelet.
 pub(super) fn record_event(
     store: &ClusterStore,
     object: &Value,
-    level: EventType,
+    event_type: EventType,
     reason: &str,
     message: &str,
-    source: &str,
+    component: &str,
 ) {
-    record_event_at(store, (object, None), level, reason, message, source);
+    let field_path = None;
+    record_event_at(store, (object, field_path), event_type, reason, message, component);
 }
 
 /// Like [`record_event`], but may name a field of the object, such as `spec.containers{redis}`.
 pub(super) fn record_event_at(
     store: &ClusterStore,
     (object, field_path): (&Value, Option<&str>),
-    level: EventType,
+    event_type: EventType,
     reason: &str,
     message: &str,
-    source: &str,
+    component: &str,
 ) {
     let events = store.list("Event", Some(event_namespace(object)));
     let earlier = events.iter().find(|event| {
@@ -65,7 +67,7 @@ pub(super) fn record_event_at(
         store.remove(&json::key(oldest));
     }
 
-    let mut event = new_event(object, level, reason, message, source);
+    let mut event = new_event(object, event_type, reason, message, component);
     if let Some(field_path) = field_path {
         event["involvedObject"]["fieldPath"] = field_path.into();
     }
@@ -78,19 +80,25 @@ pub(super) fn record_event_at(
 pub(super) fn record_event_once(
     store: &ClusterStore,
     object: &Value,
-    level: EventType,
+    event_type: EventType,
     reason: &str,
     message: &str,
-    source: &str,
+    component: &str,
 ) {
     let events = store.list("Event", Some(event_namespace(object)));
     let is_recorded = events.iter().any(|event| is_same_event(event, object, reason, message));
     if !is_recorded {
-        record_event(store, object, level, reason, message, source);
+        record_event(store, object, event_type, reason, message, component);
     }
 }
 
-fn new_event(object: &Value, level: EventType, reason: &str, message: &str, source: &str) -> Value {
+fn new_event(
+    object: &Value,
+    event_type: EventType,
+    reason: &str,
+    message: &str,
+    component: &str,
+) -> Value {
     let now = clock::now();
     // Kubernetes' own clients also put the time in the name, so that events sort by time.
     let nanoseconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
@@ -107,13 +115,13 @@ fn new_event(object: &Value, level: EventType, reason: &str, message: &str, sour
             "namespace": object["metadata"]["namespace"],
             "uid": object["metadata"]["uid"]
         },
-        "type": level.as_str(),
+        "type": event_type.as_str(),
         "reason": reason,
         "message": message,
         "count": 1,
         "firstTimestamp": now.clone(),
         "lastTimestamp": now,
-        "source": { "component": source }
+        "source": { "component": component }
     })
 }
 

@@ -1,5 +1,5 @@
 //! Evicts pods as the API server does: a pod is deleted gracefully unless a PodDisruptionBudget
-//! forbids it.
+//! forbids it. This is a part of the cluster that this tool imitates on this machine.
 
 use super::{
     controllers::disruption::{DisruptionCounts, budgets_selecting},
@@ -25,15 +25,19 @@ pub(super) fn evict(store: &ClusterStore, pod: &Value) -> Result<(), String> {
         }
     }
 
-    pods::delete(store, pod, None);
+    let grace_override = None;
+    pods::delete(store, pod, grace_override);
     Ok(())
 }
 
+/// Fails with the API server's message if the budget forbids the eviction of this pod.
 fn check_budget(store: &ClusterStore, pod: &Value, budget: &Value) -> Result<(), String> {
     let budget_status = DisruptionCounts::for_budget(store, budget);
     let desired = budget_status.desired;
     let healthy = budget_status.healthy;
 
+    // A pod that is not ready does not count as healthy, so it may go without an allowed
+    // disruption.
     if !pods::is_ready(pod) {
         let always_allows = text(budget, "/spec/unhealthyPodEvictionPolicy") == "AlwaysAllow";
         let budget_is_met = desired > 0 && healthy >= desired;

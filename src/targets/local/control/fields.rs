@@ -1,5 +1,8 @@
 //! Lists how the local target supports each field of a pod, and checks workloads against the list.
 //!
+//! The local target is the cluster that this tool imitates on this machine. An assumption is a
+//! record for the report of how such a run differs from a real cluster.
+//!
 //! A field is enforced, harmless to ignore, ignored with a recorded assumption, or refused. A field
 //! that is not in the tables is refused, so that nothing is ignored by accident.
 
@@ -17,7 +20,9 @@ enum FieldSupport {
     Enforced,
     /// The field is ignored. On one machine it cannot affect the data or the clients of Redis.
     Harmless,
-    /// The field is ignored, and an assumption records what that can affect.
+    /// The field is ignored, and an assumption records how that affects the verdicts about a topic.
+    /// With `Helps` a pass may depend on it, with `Decides` neither a pass nor a failure counts,
+    /// and with `None` no verdict depends on it.
     Recorded(VerdictEffect, VerdictTopic),
     /// The workload is refused for this reason, unless the field is `false` or empty.
     Refused(&'static str),
@@ -27,7 +32,8 @@ use FieldSupport::{Enforced, Harmless, Recorded, Refused};
 
 const NO_TLS: &str = "probes over TLS are not made here";
 const NO_HOST_NAMESPACES: &str = "a pod here never shares the machine's own namespaces";
-/// A crate that depends on this one may build it against a later Kubernetes API.
+/// Refuses a field of a later Kubernetes version. Such fields can occur, because a crate that
+/// depends on this one may build it against a later Kubernetes API.
 const TOO_NEW: FieldSupport =
     Refused("fields that are newer than Kubernetes 1.34 are not supported here");
 
@@ -273,8 +279,8 @@ fn used_fields(object: &Object, will_run: &dyn Fn(&Value) -> bool) -> Vec<UsedFi
 
     let mut used = Vec::new();
     collect_fields(spec, "", spec_pointer, POD, &mut used);
-    for list in ["initContainers", "containers"] {
-        for (pointer, container) in object.items_at(&format!("{spec_pointer}/{list}")) {
+    for list_name in ["initContainers", "containers"] {
+        for (pointer, container) in object.items_at(&format!("{spec_pointer}/{list_name}")) {
             if will_run(container) {
                 collect_fields(container, "", &pointer, CONTAINER, &mut used);
             }

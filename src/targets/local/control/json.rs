@@ -1,5 +1,6 @@
-//! Helpers for the control plane's JSON objects: keys, owner references and conditions. The general
-//! getters and setters are re-exported from `manifest`.
+//! Helpers for Kubernetes objects as JSON, in the cluster that this tool imitates on this machine:
+//! keys, owner references and conditions. The general getters and setters are re-exported from
+//! `manifest`.
 
 use crate::manifest::ObjectKey;
 pub(super) use crate::manifest::{
@@ -55,20 +56,22 @@ pub(super) fn owner_reference(owner: &Value) -> Value {
     }])
 }
 
-/// Sets the condition of type `kind`. Its `lastTransitionTime` changes only if its status does.
+/// Sets a condition in the object's status. Its `lastTransitionTime` changes only if its `status`
+/// does.
 pub(super) fn set_condition(
     object: &mut Value,
-    kind: &str,
+    condition_type: &str,
     status: &str,
     reason: &str,
     message: &str,
 ) {
-    let since = match condition(object, kind) {
+    let transition_time = match condition(object, condition_type) {
         Some(previous) if previous["status"] == status => previous["lastTransitionTime"].clone(),
         _ => super::clock::now(),
     };
 
-    let mut updated = json!({ "type": kind, "status": status, "lastTransitionTime": since });
+    let mut updated =
+        json!({ "type": condition_type, "status": status, "lastTransitionTime": transition_time });
     if !reason.is_empty() {
         updated["reason"] = reason.into();
     }
@@ -77,16 +80,16 @@ pub(super) fn set_condition(
     }
 
     let conditions = list_mut(entry(entry(object, "status"), "conditions"));
-    match conditions.iter_mut().find(|condition| condition["type"] == kind) {
+    match conditions.iter_mut().find(|condition| condition["type"] == condition_type) {
         Some(existing) => *existing = updated,
         None => conditions.push(updated),
     }
 }
 
-/// Removes the condition of type `kind`.
-pub(super) fn clear_condition(object: &mut Value, kind: &str) {
+/// Removes the condition of this type from the object's status.
+pub(super) fn clear_condition(object: &mut Value, condition_type: &str) {
     if let Some(conditions) = object.pointer_mut("/status/conditions").and_then(Value::as_array_mut)
     {
-        conditions.retain(|condition| condition["type"] != kind);
+        conditions.retain(|condition| condition["type"] != condition_type);
     }
 }

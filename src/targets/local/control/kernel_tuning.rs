@@ -1,5 +1,5 @@
-//! Finds the privileged init containers that only set kernel parameters. They are not run here, and
-//! Redis starts without them.
+//! Finds the privileged init containers that only set kernel parameters. The cluster that this tool
+//! imitates on this machine does not run them, and Redis starts without them.
 //!
 //! They stay in their pod, so that Pod Security admission still checks them.
 
@@ -15,23 +15,25 @@ use std::path::{Component, Path};
 const MAX_SLEEP_SECONDS: f64 = 2.0;
 
 /// Whether the container is skipped, because it is an init container that only tunes the kernel.
-pub(super) fn is_left_out(spec: &Value, container: &Value) -> bool {
-    if !is_privileged_init_container(spec, container) || !may_be_root(spec, container) {
+pub(super) fn is_left_out(pod_spec: &Value, container: &Value) -> bool {
+    if !is_privileged_init_container(pod_spec, container) || !may_be_root(pod_spec, container) {
         return false;
     }
     if !list(container, "/volumeDevices").is_empty() {
         return false;
     }
-    kernel_folders(spec, container).is_some_and(|folders| only_tunes_kernel(container, &folders))
+    kernel_folders(pod_spec, container)
+        .is_some_and(|folders| only_tunes_kernel(container, &folders))
 }
 
-/// Returns the assumptions for the skipped containers of the pod spec at `spec_pointer`.
+/// Returns the assumptions for the skipped containers of the pod spec at `spec_pointer`. An
+/// assumption tells the report how this run differs from a real cluster.
 pub(super) fn assumptions_for_skipped(object: &Object, spec_pointer: &str) -> Vec<Assumption> {
-    let Some(spec) = object.at(spec_pointer) else { return Vec::new() };
+    let Some(pod_spec) = object.at(spec_pointer) else { return Vec::new() };
 
     let mut assumptions = Vec::new();
     for (pointer, container) in object.items_at(&format!("{spec_pointer}/initContainers")) {
-        if !is_left_out(spec, container) {
+        if !is_left_out(pod_spec, container) {
             continue;
         }
 
@@ -41,6 +43,7 @@ pub(super) fn assumptions_for_skipped(object: &Object, spec_pointer: &str) -> Ve
             "{subject} ({place}) did not run: it is privileged and only sets kernel parameters; \
              test those on a cluster"
         );
+        // Any pass may depend on the success of the container, which is only assumed.
         let success = format!("that {subject} succeeds");
         assumptions.push(Assumption::new(
             AssumptionKind::Interpreted,
@@ -48,6 +51,7 @@ pub(super) fn assumptions_for_skipped(object: &Object, spec_pointer: &str) -> Ve
             success,
             &message,
         ));
+        // For a check of the kernel's settings, neither a pass nor a failure counts.
         assumptions.push(
             Assumption::new(AssumptionKind::Ignored, VerdictEffect::Decides, subject, message)
                 .about(VerdictTopic::Kernel),
@@ -56,38 +60,41 @@ pub(super) fn assumptions_for_skipped(object: &Object, spec_pointer: &str) -> Ve
     assumptions
 }
 
-/// A sidecar, which is an init container with a `restartPolicy`, does not count.
-fn is_privileged_init_container(spec: &Value, container: &Value) -> bool {
+/// Whether the container is a privileged init container. A sidecar, which is an init container with
+/// a `restartPolicy`, does not count.
+fn is_privileged_init_container(pod_spec: &Value, container: &Value) -> bool {
     container["securityContext"]["privileged"] == true
         && container["restartPolicy"].is_null()
-        && list(spec, "/initContainers").contains(container)
+        && list(pod_spec, "/initContainers").contains(container)
 }
 
 /// Whether the container may run as root. Only root can set kernel parameters, even in a privileged
 /// container.
-fn may_be_root(spec: &Value, container: &Value) -> bool {
-    let forbids_root = security_setting(spec, container, "runAsNonRoot").as_bool() == Some(true);
-    let user = security_setting(spec, container, "runAsUser").as_i64().unwrap_or(0);
+fn may_be_root(pod_spec: &Value, container: &Value) -> bool {
+    let forbids_root =
+        security_setting(pod_spec, container, "runAsNonRoot").as_bool() == Some(true);
+    let user = security_setting(pod_spec, container, "runAsUser").as_i64().unwrap_or(0);
     !forbids_root && user == 0
 }
 
 /// Returns a field of the container's `securityContext`, or else that of the pod's.
-fn security_setting<'a>(spec: &'a Value, container: &'a Value, field: &str) -> &'a Value {
+fn security_setting<'a>(pod_spec: &'a Value, container: &'a Value, field: &str) -> &'a Value {
     match &container["securityContext"][field] {
-        Value::Null => &spec["securityContext"][field],
+        Value::Null => &pod_spec["securityContext"][field],
         own_setting => own_setting,
     }
 }
 
 /// Returns the folders in which the container can write kernel parameters. `None` if it mounts
 /// anything else.
-fn kernel_folders<'c>(spec: &Value, container: &'c Value) -> Option<Vec<&'c str>> {
+fn kernel_folders<'c>(pod_spec: &Value, container: &'c Value) -> Option<Vec<&'c str>> {
     let mut folders = vec!["/sys", "/proc/sys"];
     for mount in list(container, "/volumeMounts") {
         let volume =
-            list(spec, "/volumes").iter().find(|volume| volume["name"] == mount["name"])?;
+            list(pod_spec, "/volumes").iter().find(|volume| volume["name"] == mount["name"])?;
 
-        // A node here has only folders, so the pod would wait forever for a file.
+        // A node of the imitated cluster has only folders, so a pod that mounts a file would wait
+        // forever.
         let is_folder =
             matches!(text(volume, "/hostPath/type"), "" | "Directory" | "DirectoryOrCreate");
         let is_kernel_folder =

@@ -1,4 +1,5 @@
-//! Measures the CPU and memory of this machine, which its virtual nodes report as their own.
+//! Measures the CPU and memory of this machine. Each node of the cluster that this tool imitates
+//! here reports these amounts as its own.
 
 use std::{fs, thread};
 

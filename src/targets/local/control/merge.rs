@@ -1,4 +1,5 @@
-//! Merges a new manifest or a patch into a live object.
+//! Merges a new manifest or a patch into a live object, for the API server that this tool imitates
+//! on this machine.
 
 use super::json::map_mut;
 use serde_json::{Map, Value};
@@ -32,7 +33,8 @@ pub(super) fn apply(live: &Value, last_applied: &Value, manifest: &Value) -> Val
     merge_value("", Some(live), Some(last_applied), manifest)
 }
 
-/// `field_name` is the field that holds the value, or empty for the root and for list entries.
+/// Merges one value of the manifest with its live and its last applied version. `field_name` is the
+/// field that holds the value, or empty for the root and for list entries.
 fn merge_value(
     field_name: &str,
     live: Option<&Value>,
@@ -93,9 +95,9 @@ fn merge_list(
 
     // Entries that another manager added stay.
     for entry in live {
-        let is_ours = find_entry(desired, entry, keys).is_some()
+        let is_from_our_manifests = find_entry(desired, entry, keys).is_some()
             || find_entry(last_applied, entry, keys).is_some();
-        if !is_ours {
+        if !is_from_our_manifests {
             merged.push(entry.clone());
         }
     }
@@ -114,7 +116,7 @@ fn entries(list: Option<&Value>) -> &[Value] {
 /// whole.
 fn merge_keys(list_name: &str, entries: &[Value]) -> Option<&'static [&'static str]> {
     for &(name, keys) in MERGE_KEYS {
-        // The first key tells the `ports` of a Service from those of a container.
+        // The first key distinguishes the `ports` of a Service from those of a container.
         if name == list_name && entries.iter().all(|entry| entry.get(keys[0]).is_some()) {
             return Some(keys);
         }

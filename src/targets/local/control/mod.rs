@@ -1,5 +1,8 @@
 //! The control plane of the local target: API server, controllers and kubelets of one cluster,
 //! behind `trait Target`.
+//!
+//! A target is an environment in which a scenario runs its manifests. The local target imitates a
+//! Kubernetes cluster with processes on this machine.
 
 mod addresses;
 mod admission;
@@ -41,7 +44,8 @@ pub use options::{DISK, LOCAL_PATH, LocalOptions};
 use std::sync::Arc;
 use tokio::{sync::Mutex, task::JoinSet};
 
-/// A private cluster on this machine. It works only inside the node that `local::node` enters.
+/// A private cluster on this machine. It works only inside the node process, whose Linux namespaces
+/// `local::node` sets up.
 pub struct LocalTarget {
     cluster: Arc<LocalCluster>,
     kubelets: Arc<Kubelets>,
@@ -62,7 +66,8 @@ impl LocalTarget {
 }
 
 impl Drop for LocalTarget {
-    /// Kills the pods in case `down` was not called. Anything left is removed with the node.
+    /// Kills the pods in case `down` was not called. Anything left is removed when the node process
+    /// ends.
     fn drop(&mut self) {
         self.kubelets.kill();
     }

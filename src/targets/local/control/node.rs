@@ -1,4 +1,5 @@
-//! Tracks which nodes of the cluster are powered on, and since when the others are off.
+//! Tracks which nodes are powered on, and since when the others are off, in the cluster that this
+//! tool imitates on this machine.
 
 use std::{
     collections::BTreeMap,
@@ -7,7 +8,8 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// The node that runs the client pods. No fault affects it.
+/// The node that runs the client pods, from which this tool sends its commands to Redis. No fault
+/// affects it.
 pub(super) const OBSERVER: &str = "observer";
 
 /// The power state of each node, by its name.
@@ -37,15 +39,15 @@ impl NodePower {
     }
 
     /// Powers the node on or off. Returns whether its state changed.
-    pub(super) fn set_power(&self, name: &str, on: bool) -> bool {
+    pub(super) fn set_power(&self, name: &str, is_on: bool) -> bool {
         let mut states = self.lock();
         let Some(state) = states.get_mut(name) else { return false };
         let was_on = *state == NodePowerState::On;
-        if was_on == on {
+        if was_on == is_on {
             return false;
         }
 
-        *state = if on { NodePowerState::On } else { NodePowerState::OffSince(Instant::now()) };
+        *state = if is_on { NodePowerState::On } else { NodePowerState::OffSince(Instant::now()) };
         true
     }
 

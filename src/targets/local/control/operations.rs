@@ -1,5 +1,10 @@
 //! Implements [`Target`] for the local cluster: the operations that steps perform on its objects,
 //! containers, network and nodes.
+//!
+//! The local cluster is imitated with processes on this machine. All of them run inside one helper
+//! process, which `local::node` also calls the node. A client pod is one from which this tool sends
+//! its commands to Redis. It runs on the observer, an extra node that no fault affects. `facts()`
+//! says which features work on this machine.
 
 use super::{
     super::{
@@ -45,6 +50,10 @@ const EXIT_NOT_EXECUTABLE: i32 = 126;
 /// A shell's exit code for a command that does not exist.
 const EXIT_NOT_FOUND: i32 = 127;
 
+// The arguments of `set_power`.
+const POWER_ON: bool = true;
+const POWER_OFF: bool = false;
+
 #[async_trait]
 impl Target for LocalTarget {
     fn name(&self) -> &'static str {
@@ -52,8 +61,8 @@ impl Target for LocalTarget {
     }
 
     async fn capability(&self, capability: Capability) -> Result<(), TargetError> {
-        // The reason why the capability is missing, or `None` if it is available.
-        let obstacle = match &capability {
+        // `None` means that the capability is available.
+        let missing_reason = match &capability {
             Capability::MemoryLimit => facts().memory_limit.clone().err(),
             Capability::RunAsUser => facts().run_as_user.clone().err(),
             Capability::PowerLoss => power::tracing_obstacle()
@@ -64,9 +73,9 @@ impl Target for LocalTarget {
             | Capability::StorageClasses
             | Capability::RootOwnedVolumes
             | Capability::DisruptionBudgets => None,
-            Capability::Nodes(wanted) => {
+            Capability::Nodes(node_count) => {
                 let nodes = self.cluster.store.list("Node", None);
-                schedulable::require_nodes(nodes.iter().map(|node| &**node), *wanted).err()
+                schedulable::require_nodes(nodes.iter().map(|node| &**node), *node_count).err()
             }
             Capability::NetworkPolicies => match self.cluster.network.try_policies().await {
                 Ok(()) => None,
@@ -92,12 +101,13 @@ impl Target for LocalTarget {
             Capability::Field(field) => Some(format!("{field} is not supported here")),
         };
 
-        match obstacle {
+        match missing_reason {
             Some(reason) => Err(Unsupported { capability, reason }.into()),
             None => Ok(()),
         }
     }
 
+    /// Returns an operation that this machine refused although a cluster would allow it.
     async fn limit_hit(&self) -> Option<Unsupported> {
         if let Some(reason) = self.cluster.failed_order.get().cloned() {
             return Some(Unsupported {
@@ -178,6 +188,7 @@ impl Target for LocalTarget {
         let running = self.running(container)?;
         let command: Vec<String> = command.iter().map(|word| (*word).to_owned()).collect();
 
+        // The command gets no extra environment variables and no timeout.
         match running.exec(&command, &[], stdin, None).await {
             Ok(output) => Ok(output),
             Err(ExecError::NotFound(message)) => Ok(failed_exec(EXIT_NOT_FOUND, message)),
@@ -207,7 +218,7 @@ impl Target for LocalTarget {
     }
 
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
-        let (_, instance) = self.instance(container)?;
+        let (_pod, instance) = self.instance(container)?;
         let log = if previous {
             let name = format!(
                 "previous terminated container {} of pod {}/{}",
@@ -250,6 +261,7 @@ impl Target for LocalTarget {
         };
         let (pod, instance) = self.instance(container)?;
         let running = running_process(instance, container)?;
+        // The kubelet must not count this exit as a crash.
         if signal == Signal::SIGKILL
             && let Some(runtime) = self.kubelets.pod(text(&pod, "/metadata/uid"))
         {
@@ -261,6 +273,8 @@ impl Target for LocalTarget {
         })
     }
 
+    /// Overrides the container's restart policy, as `docker stop` or `docker start` would. Sends no
+    /// signal.
     async fn order(&self, container: &ContainerRef, order: Order) -> Result<(), TargetError> {
         if order == Order::Remove {
             let pods = self.cluster.store.list("Pod", Some(&container.namespace));
@@ -292,23 +306,23 @@ impl Target for LocalTarget {
 
     async fn cut(&self, links: &[Link], loss: Loss) -> Result<(), TargetError> {
         let mut cuts = self.cluster.cuts.lock().await;
-        let wanted = cuts.with_cut(links, loss, self).await?;
-        self.cluster.network.set_cuts(&wanted.losses()).await?;
-        *cuts = wanted;
+        let new_cuts = cuts.with_cut(links, loss, self).await?;
+        self.cluster.network.set_cuts(&new_cuts.losses()).await?;
+        *cuts = new_cuts;
         Ok(())
     }
 
     async fn heal(&self, links: &[Link]) -> Result<(), TargetError> {
         let mut cuts = self.cluster.cuts.lock().await;
-        let wanted = cuts.with_healed(links);
-        self.cluster.network.set_cuts(&wanted.losses()).await?;
-        *cuts = wanted;
+        let new_cuts = cuts.with_healed(links);
+        self.cluster.network.set_cuts(&new_cuts.losses()).await?;
+        *cuts = new_cuts;
         Ok(())
     }
 
     async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
         self.require_worker_node(node)?;
-        if self.cluster.nodes.set_power(node, false) {
+        if self.cluster.nodes.set_power(node, POWER_OFF) {
             self.kubelets.cut_power(|pod| pod.node() == node).await;
             self.cluster.store.wake_subscribers();
         }
@@ -317,7 +331,7 @@ impl Target for LocalTarget {
 
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
         self.require_worker_node(node)?;
-        if self.cluster.nodes.set_power(node, true) {
+        if self.cluster.nodes.set_power(node, POWER_ON) {
             self.cluster.store.wake_subscribers();
         }
         Ok(())
@@ -336,14 +350,14 @@ impl Target for LocalTarget {
 
         let nodes = cluster.store.list("Node", None);
         for node in &nodes {
-            cluster.nodes.set_power(text(node, "/metadata/name"), false);
+            cluster.nodes.set_power(text(node, "/metadata/name"), POWER_OFF);
         }
         self.kubelets.cut_power(|pod| pod.node() != OBSERVER).await;
 
         self.reset_pods()?;
 
         for node in &nodes {
-            cluster.nodes.set_power(text(node, "/metadata/name"), true);
+            cluster.nodes.set_power(text(node, "/metadata/name"), POWER_ON);
         }
         drop(pause_guard);
         cluster.store.wake_subscribers();
@@ -391,6 +405,7 @@ impl Target for LocalTarget {
         Ok(())
     }
 
+    /// Returns the free disk space in bytes.
     async fn room(&self) -> Result<u64, TargetError> {
         capacity::free_bytes(node::run_directory())
     }
@@ -440,20 +455,21 @@ impl Target for LocalTarget {
             .map_err(|error| TargetError::broken(format!("tracing {container}"), error))
     }
 
-    /// The command runs `nsenter` twice. The first enters the node, and the second enters the
-    /// container by the PID that its process has in the node. The shell runs as the container's
-    /// root, which can see more than the container's user.
+    /// The command runs `nsenter` twice. The first enters the namespaces of the node process, and
+    /// the second enters the container by the PID that its process has there. The shell runs as the
+    /// container's root, which can see more than the container's user.
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         let pid = self.running(container)?.pid();
         require_nsenter()
             .map_err(|reason| Unsupported { capability: Capability::Shell, reason })?;
-        let Some(node) = node::outside_pid() else {
+        let Some(node_pid) = node::outside_pid() else {
             let error = io::Error::other("its number outside is unknown");
             return Err(TargetError::broken("naming the node", error));
         };
 
         Ok(format!(
-            "nsenter --preserve-credentials -U -m -p -t {node} nsenter -m -u -i -n -p -t {pid} sh"
+            "nsenter --preserve-credentials -U -m -p -t {node_pid} nsenter -m -u -i -n -p -t {pid} \
+             sh"
         ))
     }
 
@@ -498,7 +514,7 @@ impl LocalTarget {
 
     /// Returns the container's main process, or fails if the container is not running.
     fn running(&self, container: &ContainerRef) -> Result<Running, TargetError> {
-        let (_, instance) = self.instance(container)?;
+        let (_pod, instance) = self.instance(container)?;
         running_process(instance, container)
     }
 
@@ -543,7 +559,8 @@ impl LocalTarget {
         self.cluster.store.list("StorageClass", None).iter().any(|class| predicate(class))
     }
 
-    /// Removes all pods but the clients, and creates the active ones without a controller again.
+    /// Removes all pods but the client pods. Creates the active pods that have no controller again,
+    /// since nothing else would.
     fn reset_pods(&self) -> Result<(), TargetError> {
         let store = &self.cluster.store;
         let mut bare_pods = Vec::new();

@@ -1,4 +1,4 @@
-//! The settings of a local cluster.
+//! The settings of a local cluster, which this tool imitates with processes on this machine.
 
 pub use crate::manifest::{DISK, LOCAL_PATH};
 use crate::targets::{DEFAULT_CLASS, image::Programs};

@@ -1,10 +1,11 @@
-//! Creates, inspects and deletes pods, for the API server and the controllers.
+//! Creates, inspects and deletes pods, for the API server and the controllers of the cluster that
+//! this tool imitates on this machine.
 
 use super::{
     admission,
     admission::{limit_range, pod_security, quota},
     clock, json,
-    json::{entry, holds, key_of, list, list_mut, number, set_default, text},
+    json::{entry, key_of, list, list_mut, number, set_default, text},
     random,
     store::{ApiRefusal, ClusterStore},
 };
@@ -34,7 +35,7 @@ pub(super) fn is_terminating(pod: &Value) -> bool {
 
 /// Whether the pod's Ready condition is true.
 pub(super) fn is_ready(pod: &Value) -> bool {
-    holds(pod, "Ready")
+    json::holds(pod, "Ready")
 }
 
 /// Whether the pod has been ready for at least `min_ready_seconds`. If it is ready but not yet for
@@ -100,19 +101,20 @@ pub(super) fn generated_name(owner: &Value) -> String {
 pub(super) fn create(
     store: &ClusterStore,
     mut pod: Value,
-    toleration: Duration,
+    lost_node_toleration: Duration,
 ) -> Result<Arc<Value>, ApiRefusal> {
     defaults::fill(&mut pod);
     assign_service_account(store, &mut pod)?;
 
-    // The limits of a namespace do not apply to the client pods that the tests add.
+    // The limits of a namespace do not apply to the client pods that this tool adds to talk to
+    // Redis.
     let limits_apply = !admission::is_client_pod(&pod);
     if limits_apply {
         limit_range::fill_defaults(store, &mut pod);
     }
     admission::check_new(&pod)?;
 
-    tolerate_lost_nodes(&mut pod, toleration);
+    tolerate_lost_nodes(&mut pod, lost_node_toleration);
     pod["status"] = json!({ "phase": "Pending", "qosClass": qos_class(&pod) });
 
     if limits_apply {
@@ -140,7 +142,7 @@ fn assign_service_account(store: &ClusterStore, pod: &mut Value) -> Result<(), A
     Ok(())
 }
 
-/// Lets the pod tolerate a node that is not ready or unreachable for `duration`, unless it has such
+/// Lets the pod stay for `duration` on a node that is not ready or unreachable, unless it has such
 /// tolerations of its own.
 pub(super) fn tolerate_lost_nodes(pod: &mut Value, duration: Duration) {
     for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
@@ -162,14 +164,14 @@ pub(super) fn tolerate_lost_nodes(pod: &mut Value, duration: Duration) {
 pub(super) fn delete(store: &ClusterStore, pod: &Value, grace_override: Option<u64>) {
     let key = json::key(pod);
     let is_scheduled = !text(pod, "/spec/nodeName").is_empty();
-    let own_grace =
+    let own_grace_seconds =
         seconds_at(pod, "/spec/terminationGracePeriodSeconds").unwrap_or(DEFAULT_GRACE_SECONDS);
-    let grace = grace_override.unwrap_or(own_grace);
+    let grace_seconds = grace_override.unwrap_or(own_grace_seconds);
 
-    if !is_scheduled || is_finished(pod) || grace == 0 {
+    if !is_scheduled || is_finished(pod) || grace_seconds == 0 {
         store.remove(&key);
     } else {
-        store.update_uid(&key, &pod["metadata"]["uid"], |pod| mark_terminating(pod, grace));
+        store.update_uid(&key, &pod["metadata"]["uid"], |pod| mark_terminating(pod, grace_seconds));
     }
 }
 

@@ -1,4 +1,5 @@
-//! Translates NetworkPolicies into the addresses and ports that the network allows for each pod.
+//! Translates NetworkPolicies into the addresses and ports that the network allows for each pod, in
+//! the cluster that this tool imitates on this machine.
 
 use super::{
     super::runtime::{Allowed, Block, Direction, Isolation, Network, Peers, Ports},
@@ -42,12 +43,12 @@ pub(super) fn desired(store: &ClusterStore) -> Vec<Isolation> {
     }
     let pods = store.list("Pod", None);
     let namespaces = store.list("Namespace", None);
-    let members = network_members(&pods, &namespaces);
+    let addressed_pods = network_members(&pods, &namespaces);
 
     let mut isolations = Vec::new();
-    for member in &members {
+    for addressed_pod in &addressed_pods {
         for direction in Direction::BOTH {
-            isolations.extend(isolation(member, direction, &policies, &members));
+            isolations.extend(isolation(addressed_pod, direction, &policies, &addressed_pods));
         }
     }
     isolations
@@ -58,28 +59,28 @@ fn network_members<'a>(
     all_pods: &'a [Arc<Value>],
     namespaces: &'a [Arc<Value>],
 ) -> Vec<AddressedPod<'a>> {
-    let mut members = Vec::new();
+    let mut addressed_pods = Vec::new();
     for pod in all_pods {
         if !pods::is_finished(pod)
             && let Ok(address) = text(pod, "/status/podIP").parse()
         {
-            members.push(AddressedPod::new(address, pod, namespaces));
+            addressed_pods.push(AddressedPod::new(address, pod, namespaces));
         }
     }
-    members.push(AddressedPod::new(Network::NAME_SERVER, &NAME_SERVER, namespaces));
-    members
+    addressed_pods.push(AddressedPod::new(Network::NAME_SERVER, &NAME_SERVER, namespaces));
+    addressed_pods
 }
 
 /// Returns the traffic that the policies allow for one pod in one direction. `None` if no policy
 /// isolates the pod in that direction.
 fn isolation(
-    member: &AddressedPod<'_>,
+    candidate: &AddressedPod<'_>,
     direction: Direction,
     policies: &[Arc<Value>],
-    members: &[AddressedPod<'_>],
+    addressed_pods: &[AddressedPod<'_>],
 ) -> Option<Isolation> {
     let isolating: Vec<_> =
-        policies.iter().filter(|policy| member.pod.is_isolated_by(policy, direction)).collect();
+        policies.iter().filter(|policy| candidate.pod.is_isolated_by(policy, direction)).collect();
     if isolating.is_empty() {
         return None;
     }
@@ -87,10 +88,10 @@ fn isolation(
     let mut allowed = BTreeSet::new();
     for policy in isolating {
         for rule in list(policy, direction.rules_pointer()) {
-            allowed.extend(allowed_by_rule(rule, direction, &member.pod, members));
+            allowed.extend(allowed_by_rule(rule, direction, &candidate.pod, addressed_pods));
         }
     }
-    Some(Isolation { pod: member.address, direction, allowed })
+    Some(Isolation { pod: candidate.address, direction, allowed })
 }
 
 /// Returns the traffic that one ingress or egress rule allows for the isolated pod.
@@ -98,13 +99,13 @@ fn allowed_by_rule(
     rule: &Value,
     direction: Direction,
     isolated_pod: &PolicyPod<'_>,
-    members: &[AddressedPod<'_>],
+    addressed_pods: &[AddressedPod<'_>],
 ) -> Vec<Allowed> {
     let peer_groups: Vec<Peers> = match direction.peers(rule) {
         [] => vec![Peers::All],
         entries => entries
             .iter()
-            .filter_map(|peer| resolve_peer(peer, isolated_pod.namespace, members))
+            .filter_map(|peer| resolve_peer(peer, isolated_pod.namespace, addressed_pods))
             .collect(),
     };
     let ports = list(rule, "/ports");
@@ -118,7 +119,7 @@ fn allowed_by_rule(
         for peers in &peer_groups {
             if is_named_egress_port {
                 // Each destination has its own number for the name of the port.
-                for destination in members.iter().filter(|member| peers.have(member.address)) {
+                for destination in addressed_pods.iter().filter(|other| peers.have(other.address)) {
                     let single_peer = Peers::Pods(BTreeSet::from([destination.address]));
                     allowed.extend(allowed_at_port(&single_peer, port, &destination.pod));
                 }
@@ -131,17 +132,21 @@ fn allowed_by_rule(
 }
 
 /// Returns the addresses that an entry of `from` or `to` selects. `None` if it selects none.
-fn resolve_peer(peer: &Value, namespace: &str, members: &[AddressedPod<'_>]) -> Option<Peers> {
+fn resolve_peer(
+    peer: &Value,
+    namespace: &str,
+    addressed_pods: &[AddressedPod<'_>],
+) -> Option<Peers> {
     if let Some(cidr) = peer["ipBlock"]["cidr"].as_str() {
         let exceptions =
             list(peer, "/ipBlock/except").iter().filter_map(|block| Block::parse(block.as_str()?));
         return Some(Peers::Block(Block::parse(cidr)?, exceptions.collect()));
     }
 
-    let addresses: BTreeSet<Ipv4Addr> = members
+    let addresses: BTreeSet<Ipv4Addr> = addressed_pods
         .iter()
-        .filter(|member| member.pod.peer_mismatches(peer, namespace).is_empty())
-        .map(|member| member.address)
+        .filter(|other| other.pod.peer_mismatches(peer, namespace).is_empty())
+        .map(|other| other.address)
         .collect();
     if addresses.is_empty() { None } else { Some(Peers::Pods(addresses)) }
 }

@@ -1,4 +1,5 @@
-//! Generates UIDs, and the suffixes and hashes in generated object names.
+//! Generates UIDs, and the suffixes and hashes in generated object names, for the cluster that this
+//! tool imitates on this machine.
 
 use std::hash::{BuildHasher, RandomState};
 

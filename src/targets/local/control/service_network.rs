@@ -1,5 +1,8 @@
 //! Derives the network's configuration from the objects of the cluster: the forwarding rules for
 //! ClusterIPs, as kube-proxy does, and the records for the DNS server.
+//!
+//! The cluster is the one that this tool imitates on this machine. Compose services run in it too,
+//! as pods, so this file also imitates their Docker host.
 
 use super::{
     super::runtime::{Names, ServiceRule},
@@ -40,7 +43,7 @@ impl ServiceEndpoint {
 /// Returns the forwarding rules and DNS records for the current objects.
 pub(super) fn desired(store: &ClusterStore) -> (Vec<ServiceRule>, Names) {
     let mut rules = Vec::new();
-    let mut names = Names::default();
+    let mut dns_records = Names::default();
 
     let slices = store.list("EndpointSlice", None);
     for service in store.list("Service", None) {
@@ -51,22 +54,22 @@ pub(super) fn desired(store: &ClusterStore) -> (Vec<ServiceRule>, Names) {
                 rules.extend(forwarding_rule(&service, cluster_ip, port, &endpoints));
             }
         }
-        add_service_records(&service, cluster_ip, &endpoints, &mut names);
+        add_service_records(&service, cluster_ip, &endpoints, &mut dns_records);
     }
 
     for pod in store.list("Pod", None) {
-        add_pod_record(&pod, &mut names);
-        add_compose_host(&pod, &mut rules, &mut names);
+        add_pod_record(&pod, &mut dns_records);
+        add_compose_host(&pod, &mut rules, &mut dns_records);
     }
-    (rules, names)
+    (rules, dns_records)
 }
 
 /// Returns the addresses that Compose containers take to be those of their Docker host.
 pub(super) fn host_addresses(store: &ClusterStore) -> BTreeSet<Ipv4Addr> {
     let mut addresses = BTreeSet::new();
     for pod in store.list("Pod", None) {
-        if let Some(life) = compose_lifecycle::read_from_pod(&pod)
-            && let Some(host) = life.wiring.assumed_host
+        if let Some(lifecycle) = compose_lifecycle::read_from_pod(&pod)
+            && let Some(host) = lifecycle.wiring.assumed_host
         {
             addresses.insert(host.address);
         }
@@ -76,10 +79,10 @@ pub(super) fn host_addresses(store: &ClusterStore) -> BTreeSet<Ipv4Addr> {
 
 /// Adds the names by which a Compose container reaches the Docker host. While the container runs,
 /// also forwards its published ports from the host to it.
-fn add_compose_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
-    let Some(life) = compose_lifecycle::read_from_pod(pod) else { return };
-    for name in life.wiring.host_names {
-        names.addresses.insert(name, vec![HOST_GATEWAY]);
+fn add_compose_host(pod: &Value, rules: &mut Vec<ServiceRule>, dns_records: &mut Names) {
+    let Some(lifecycle) = compose_lifecycle::read_from_pod(pod) else { return };
+    for name in lifecycle.wiring.host_names {
+        dns_records.addresses.insert(name, vec![HOST_GATEWAY]);
     }
 
     let Ok(pod_ip) = text(pod, "/status/podIP").parse::<Ipv4Addr>() else { return };
@@ -88,10 +91,10 @@ fn add_compose_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names
     }
 
     let mut host_ips = BTreeSet::from([HOST_GATEWAY]);
-    if let Some(host) = life.wiring.assumed_host {
+    if let Some(host) = lifecycle.wiring.assumed_host {
         host_ips.insert(host.address);
     }
-    for (host_port, container_port) in life.wiring.published {
+    for (host_port, container_port) in lifecycle.wiring.published {
         for host_ip in &host_ips {
             rules.push(ServiceRule {
                 address: Some(*host_ip),
@@ -178,7 +181,7 @@ fn add_service_records(
     service: &Value,
     cluster_ip: Option<Ipv4Addr>,
     endpoints: &[ServiceEndpoint],
-    names: &mut Names,
+    dns_records: &mut Names,
 ) {
     let name = text(service, "/metadata/name");
     let namespace = text(service, "/metadata/namespace");
@@ -186,40 +189,46 @@ fn add_service_records(
 
     if service["spec"]["type"] == "ExternalName" {
         let external_name = text(service, "/spec/externalName").trim_end_matches('.');
-        names.aliases.insert(domain, external_name.to_lowercase());
+        dns_records.aliases.insert(domain, external_name.to_lowercase());
         return;
     }
 
     if let Some(cluster_ip) = cluster_ip {
-        names.addresses.insert(domain.clone(), vec![cluster_ip]);
+        dns_records.addresses.insert(domain.clone(), vec![cluster_ip]);
         let ports = list(service, "/spec/ports");
         for port in ports.iter().filter(|port| !text(port, "/name").is_empty()) {
             let srv = srv_name(text(port, "/name"), text(port, "/protocol"), &domain);
-            names.services.insert(srv, vec![(port_number(port).unwrap_or(0), domain.clone())]);
+            dns_records
+                .services
+                .insert(srv, vec![(port_number(port).unwrap_or(0), domain.clone())]);
         }
     }
 
     for endpoint in endpoints.iter().filter(|endpoint| endpoint.is_ready) {
         let hostname = endpoint.hostname.clone().unwrap_or_else(|| dashed(endpoint.address));
         let endpoint_domain = format!("{hostname}.{domain}").to_lowercase();
-        names.addresses.entry(endpoint_domain.clone()).or_default().push(endpoint.address);
+        dns_records.addresses.entry(endpoint_domain.clone()).or_default().push(endpoint.address);
 
         // The records of a headless Service point straight at its endpoints.
         if cluster_ip.is_none() {
-            names.addresses.entry(domain.clone()).or_default().push(endpoint.address);
+            dns_records.addresses.entry(domain.clone()).or_default().push(endpoint.address);
             for (port_name, number) in endpoint.ports.iter().filter(|(name, _)| !name.is_empty()) {
                 let srv = srv_name(port_name, port_protocol(service, port_name), &domain);
-                names.services.entry(srv).or_default().push((*number, endpoint_domain.clone()));
+                dns_records
+                    .services
+                    .entry(srv)
+                    .or_default()
+                    .push((*number, endpoint_domain.clone()));
             }
         }
     }
 }
 
-fn add_pod_record(pod: &Value, names: &mut Names) {
+fn add_pod_record(pod: &Value, dns_records: &mut Names) {
     let Ok(pod_ip) = text(pod, "/status/podIP").parse::<Ipv4Addr>() else { return };
     let namespace = text(pod, "/metadata/namespace");
     let domain = format!("{}.{namespace}.pod.cluster.local", dashed(pod_ip));
-    names.addresses.insert(domain, vec![pod_ip]);
+    dns_records.addresses.insert(domain, vec![pod_ip]);
 }
 
 fn srv_name(port_name: &str, protocol: &str, domain: &str) -> String {

@@ -1,5 +1,7 @@
 //! Stores the objects of one cluster, with UIDs, resource versions and generations as an API server
 //! keeps them. Tasks can subscribe to be woken when an object changes.
+//!
+//! This is the etcd of the cluster that this tool imitates on this machine.
 
 use super::{
     clock,

@@ -1,4 +1,5 @@
-//! Matches the tolerations of a pod against the taints of a node.
+//! Matches the tolerations of a pod against the taints of a node, for the cluster that this tool
+//! imitates on this machine.
 
 use super::json::{list, text};
 use serde_json::Value;

@@ -1,5 +1,8 @@
 //! The background tasks that keep a cluster in step with its objects: one for the controllers, one
 //! for the network and disks, and one for the kubelets.
+//!
+//! The cluster is the one that this tool imitates on this machine. A disk is the directory that
+//! holds the data of a PersistentVolume.
 
 use super::{
     cluster::LocalCluster, controllers, json, json::text, kubelet::Kubelets, service_network,
@@ -87,11 +90,12 @@ async fn sync_network_and_disks(cluster: Arc<LocalCluster>) {
 #[derive(Default)]
 struct ServiceNetworkConfig {
     rules: Vec<ServiceRule>,
+    /// The DNS records.
     names: Names,
 }
 
 async fn update_network(cluster: &LocalCluster, last_sent: &mut ServiceNetworkConfig) {
-    let (rules, names) = service_network::desired(&cluster.store);
+    let (rules, dns_records) = service_network::desired(&cluster.store);
 
     for address in service_network::host_addresses(&cluster.store) {
         if let Err(error) = cluster.network.add_host_address(address).await {
@@ -99,22 +103,23 @@ async fn update_network(cluster: &LocalCluster, last_sent: &mut ServiceNetworkCo
         }
     }
 
-    if names != last_sent.names {
-        cluster.network.set_names(names.clone());
+    if dns_records != last_sent.names {
+        cluster.network.set_names(dns_records.clone());
     }
     if rules != last_sent.rules
         && let Err(error) = cluster.network.set_services(&rules).await
     {
         tracing::error!("{:#}", anyhow::Error::from(error));
     }
-    *last_sent = ServiceNetworkConfig { rules, names };
+    *last_sent = ServiceNetworkConfig { rules, names: dns_records };
 
     if let Err(error) = cluster.enforce_policies().await {
         tracing::error!("{:#}", anyhow::Error::from(error));
     }
 }
 
-/// Returns the directories that are to be deleted with their PersistentVolumes.
+/// Returns the directories that are to be deleted with their PersistentVolumes, each under the UID
+/// of its volume.
 fn disks_by_volume_uid(cluster: &LocalCluster) -> BTreeMap<String, String> {
     let mut disks = BTreeMap::new();
     for volume in cluster.store.list("PersistentVolume", None) {
