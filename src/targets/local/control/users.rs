@@ -1,7 +1,8 @@
 //! Detects pods that need a user other than root. A machine without a range of subordinate uids
 //! cannot give them one.
 //!
-//! The manifests are checked when they are applied, and the logs of the containers later.
+//! This concerns the local target, which runs pods on this machine in a user namespace. The
+//! manifests are checked when they are applied, and the logs of the containers later.
 
 use super::{
     LocalTarget,
@@ -63,8 +64,8 @@ fn sets_non_root_id(pod_or_container: &Value, field: &str) -> bool {
     pod_or_container["securityContext"][field].as_i64().is_some_and(|id| id != 0)
 }
 
-/// Returns the container's command line with its hooks, preceded by the files that it names from
-/// the ConfigMaps of its pod.
+/// Returns the scripts that the container may run: the files from its pod's ConfigMaps that its
+/// command line names, and then that command line with its hooks. `spec` is the pod spec.
 fn container_scripts(container: &Container<'_>, spec: &Value, objects: &[Object]) -> Vec<String> {
     let mut words = Vec::new();
     for field in ["command", "args", "lifecycle"] {
@@ -117,6 +118,7 @@ fn words_without_options(line: &str) -> Vec<&str> {
         .collect()
 }
 
+/// Returns the entry of [`USER_COMMANDS`] that a program's name or path refers to.
 fn user_command(program: &str) -> Option<&'static str> {
     let basename = program.rsplit('/').next()?;
     USER_COMMANDS.into_iter().find(|command| *command == basename)
@@ -130,6 +132,7 @@ fn is_root(operand: &str) -> bool {
 /// Searches the logs of all containers for a change of user or owner that the kernel refused. The
 /// manifests do not show what the programs of an image do.
 pub(super) async fn refusal_in_logs(target: &LocalTarget) -> Option<Unsupported> {
+    // Nothing is refused if this machine can run processes under other users.
     let Err(single_user_reason) = &facts().run_as_user else { return None };
 
     for pod in target.cluster.store.list("Pod", None) {

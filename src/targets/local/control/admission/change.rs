@@ -1,7 +1,9 @@
-//! Refuses updates that change an immutable field.
+//! Refuses updates that change an immutable field. The local target runs pods on this machine
+//! without a cluster, so it has its own API server, which makes these checks.
 //!
-//! Each rule builds its own refusal. The differential test tracks refusals by source line, and
-//! checks that the real API server confirms each of them.
+//! Each rule builds its own refusal, even where a helper could do it. The reason is the test in the
+//! module `differential`: it tracks refusals by source line, and checks that the real API server
+//! confirms each of them.
 
 use super::{
     super::{
@@ -216,7 +218,7 @@ fn immutable_claim_spec(claim: &Value, stored: &Value) -> Value {
     spec["resources"] = Value::Null;
     spec["volumeAttributesClassName"] = Value::Null;
 
-    // The binder and the default class fill these in, once.
+    // These may be set once: when the claim is bound, and when it gets the default class.
     for field in ["volumeName", "storageClassName"] {
         if !has(stored, &format!("/spec/{field}")) {
             spec[field] = Value::Null;
@@ -254,7 +256,8 @@ fn value_at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
 /// Whether two values are equal to the API server, which compares quantities by size and does not
 /// store most empty values.
 fn is_equivalent(left: &Value, right: &Value) -> bool {
-    normalize(left, "", "") == normalize(right, "", "")
+    let no_field = "";
+    normalize(left, no_field, no_field) == normalize(right, no_field, no_field)
 }
 
 /// Returns the value with quantities in canonical form and without empty fields. `name` is the

@@ -1,5 +1,8 @@
 //! Applies the LimitRanges of a namespace to its pods and claims, as the LimitRanger admission
 //! plugin does.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own API server,
+//! which makes these checks. Objects are JSON values in a [`ClusterStore`].
 
 use super::super::{
     json::{self, list, map, text},
@@ -24,6 +27,9 @@ const DEFAULT_SOURCES: [(&str, &str); 6] = [
     ("requests", "/min"),
 ];
 
+/// Quantities are compared in thousandths, and so is the ratio of a limit to a request.
+const MILLIS_PER_UNIT: u128 = 1000;
+
 /// The requests and limits of one container, pod or claim.
 struct ResourceAmounts {
     requests: Amounts,
@@ -43,6 +49,7 @@ pub(in super::super) fn fill_defaults(store: &ClusterStore, pod: &mut Value) {
     }
 }
 
+/// Gives a container the defaults of one item in a LimitRange's `spec.limits`.
 fn fill_container(container: &mut Value, item: &Value) {
     for (field, source) in DEFAULT_SOURCES {
         for (name, value) in map(item, source) {
@@ -153,6 +160,7 @@ fn with_running(mut starting: Amounts, running: &Amounts) -> Amounts {
     starting
 }
 
+/// Raises each amount in `peak` to at least its `current` amount.
 fn raise_peak(peak: &mut Amounts, current: &Amounts) {
     for (name, &amount) in current {
         let highest = peak.entry(name.clone()).or_insert(amount);
@@ -210,7 +218,7 @@ fn ratio_problem(resources: &ResourceAmounts, name: &str, max_ratio: Quantity) -
         Some("no request is specified or request is 0".to_owned())
     } else if limit == 0 {
         Some("no limit is specified or limit is 0".to_owned())
-    } else if limit * 1000 > request * millis(&max_ratio) {
+    } else if limit * MILLIS_PER_UNIT > request * millis(&max_ratio) {
         Some(format!("provided ratio is {:.6}", limit as f64 / request as f64))
     } else {
         None

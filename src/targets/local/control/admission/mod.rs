@@ -2,6 +2,9 @@
 //!
 //! The rules for a single object are in `src/manifest/object/refusal/`, and those for updates are
 //! in `change`. The other modules enforce the policies of a namespace.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own API server,
+//! which makes these checks.
 
 mod change;
 pub(super) mod limit_range;
@@ -25,8 +28,8 @@ pub(super) fn check_new(object: &Value) -> Result<(), ApiRefusal> {
     }
 }
 
-/// Whether the pod is one of our own client pods. They are not under test, so the limits of a
-/// namespace neither stop nor count them.
+/// Whether the pod is one of the test clients that this program starts. They are not under test, so
+/// the limits of a namespace neither stop nor count them.
 pub(super) fn is_client_pod(pod: &Value) -> bool {
     text(pod, "/spec/containers/0/image") == CLIENT_IMAGE
 }

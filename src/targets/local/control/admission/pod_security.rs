@@ -1,4 +1,7 @@
 //! Refuses pods that do not meet the Pod Security level that their namespace enforces.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own API server,
+//! which makes these checks. Objects are JSON values in a [`ClusterStore`].
 
 use super::{
     super::{
@@ -175,17 +178,20 @@ pub(in super::super) fn check(store: &ClusterStore, pod: &Value) -> Result<(), A
         return Ok(());
     };
 
+    // The label `enforce-version` pins the controls to those of one version of Kubernetes.
     let level = text(&namespace, ENFORCE_LABEL);
     let version = match text(&namespace, &format!("{ENFORCE_LABEL}-version")) {
         "" => "latest",
         version => version,
     };
-    let minor =
-        version.strip_prefix("v1.").and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX);
+    let minor_version = version
+        .strip_prefix("v1.")
+        .and_then(|minor_version| minor_version.parse().ok())
+        .unwrap_or(u32::MAX);
 
     let violations: Vec<String> = CONTROLS
         .iter()
-        .filter(|control| control.levels.contains(&level) && control.since <= minor)
+        .filter(|control| control.levels.contains(&level) && control.since <= minor_version)
         .filter_map(|control| describe_violation(control, &pod["spec"]))
         .collect();
     if violations.is_empty() {
@@ -218,7 +224,7 @@ fn describe_part(part: &Value) -> String {
     }
 }
 
-/// Tells a container from the pod's spec, which has no name.
+/// Whether a part of a pod is a container, and not the pod's spec, which has no name.
 fn is_container(part: &Value) -> bool {
     has(part, "/name")
 }

@@ -1,6 +1,9 @@
 //! Enforces the ResourceQuotas of a namespace.
 //!
 //! Only the objects that the run has applied are counted, so a real namespace is at least as full.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own API server,
+//! which makes these checks. Objects are JSON values in a [`ClusterStore`].
 
 use super::{
     super::{
@@ -32,7 +35,7 @@ pub(in super::super) fn check(store: &ClusterStore, object: &Value) -> Result<()
     Ok(())
 }
 
-/// Under a quota of CPU or memory, each container must specify its own amount.
+/// Refuses a pod under a quota of CPU or memory, unless each container specifies its own amount.
 fn check_resources_are_specified(quota: &Value, object: &Value) -> Result<(), ApiRefusal> {
     let unspecified: Vec<String> = amounts_at(quota, "/spec/hard")
         .keys()
@@ -51,6 +54,7 @@ fn check_resources_are_specified(quota: &Value, object: &Value) -> Result<(), Ap
 /// Returns `None` if the amount is not required, or if all containers have it.
 fn describe_unspecified(pod: &Value, quota_key: &str) -> Option<String> {
     let (field, name) = quota_key.split_once('.').unwrap_or(("requests", quota_key));
+    // Pod-level resources make those of the containers optional.
     let is_required = matches!(name, "cpu" | "memory") && !has(pod, "/spec/resources");
     if !is_required {
         return None;
@@ -67,6 +71,7 @@ fn describe_unspecified(pod: &Value, quota_key: &str) -> Option<String> {
     Some(format!("{quota_key} for: {}", Vec::from_iter(lacking).join(",")))
 }
 
+/// Refuses the object if what it adds to the namespace's usage exceeds the quota's `spec.hard`.
 fn check_hard_limits(
     store: &ClusterStore,
     quota: &Value,

@@ -1,4 +1,8 @@
 //! The DaemonSet controller: runs one pod on each node that accepts it.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own version of this
+//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
+//! over that store.
 
 use super::{
     super::{
@@ -6,7 +10,7 @@ use super::{
         json::{self, entry, list_mut, number, text},
         pods, random,
     },
-    ControllerContext,
+    ControllerContext, DEFAULT_GRACE_PERIOD,
     rollout::{self, Rounding},
     scheduler,
 };
@@ -38,7 +42,7 @@ struct DaemonCounts {
 }
 
 pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
-    let hash = random::hash(&set["spec"]["template"].to_string());
+    let template_hash = random::hash(&set["spec"]["template"].to_string());
     let owned_pods = pods::controlled_by(context.store, set);
 
     let mut counts = DaemonCounts::default();
@@ -57,7 +61,7 @@ pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
             .find(|pod| text(pod, "/spec/nodeName") == node_name && !pods::is_finished(pod));
         let Some(pod) = existing else {
             counts.unavailable += 1;
-            create_pod(context, set, new_pod, node_name, &hash);
+            create_pod(context, set, new_pod, node_name, &template_hash);
             continue;
         };
 
@@ -67,7 +71,7 @@ pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
         } else {
             counts.unavailable += 1;
         }
-        if text(pod, HASH_LABEL) == hash {
+        if text(pod, HASH_LABEL) == template_hash {
             counts.updated += 1;
         } else if !pods::is_terminating(pod) {
             outdated.push(Arc::clone(pod));
@@ -79,7 +83,7 @@ pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
     }
     for pod in &owned_pods {
         if pods::is_finished(pod) && !pods::is_terminating(pod) {
-            pods::delete(context.store, pod, None);
+            pods::delete(context.store, pod, DEFAULT_GRACE_PERIOD);
         }
     }
     update_status(context, set, &counts);
@@ -100,10 +104,10 @@ fn create_pod(
     set: &Value,
     mut pod: Value,
     node_name: &str,
-    hash: &str,
+    template_hash: &str,
 ) {
     pod["spec"]["nodeName"] = node_name.into();
-    json::set(&mut pod, HASH_LABEL, hash.into());
+    json::set(&mut pod, HASH_LABEL, template_hash.into());
 
     let store = context.store;
     if let Err(refusal) = pods::create(store, pod, context.options.toleration) {
@@ -122,10 +126,11 @@ fn delete_outdated(
     let setting = &set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"];
     let max_unavailable =
         rollout::resolve_int_or_percent(setting, counts.desired, Rounding::Up).unwrap_or(1);
-    let allowed = usize::try_from(max_unavailable).unwrap_or(1).saturating_sub(counts.unavailable);
+    let deletable_count =
+        usize::try_from(max_unavailable).unwrap_or(1).saturating_sub(counts.unavailable);
 
-    for pod in outdated.iter().take(allowed) {
-        pods::delete(context.store, pod, None);
+    for pod in outdated.iter().take(deletable_count) {
+        pods::delete(context.store, pod, DEFAULT_GRACE_PERIOD);
     }
 }
 

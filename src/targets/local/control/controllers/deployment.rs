@@ -2,6 +2,10 @@
 //!
 //! The "new" ReplicaSet has the current template, and all others are "old". Each round moves the
 //! pods one step from the old ones to the new one, by the strategy `RollingUpdate` or `Recreate`.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own version of this
+//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
+//! over that store.
 
 use super::{
     super::{
@@ -22,8 +26,9 @@ const HASH_LABEL: &str = "pod-template-hash";
 const REVISION_ANNOTATION: &str = "/metadata/annotations/deployment.kubernetes.io~1revision";
 const DEFAULT_REVISION_HISTORY_LIMIT: i64 = 10;
 const DEFAULT_PROGRESS_DEADLINE_SECONDS: u64 = 600;
-/// A kubelet takes about a second to report a new container. Timestamps have whole seconds, so this
-/// waits one to two.
+/// How long a new pod must be ready before a rollout goes on, see [`kubelet_lag`]. A real kubelet
+/// takes about a second to report a new container. Timestamps have whole seconds, so this value
+/// gives a wait of one to two seconds.
 const KUBELET_LAG_SECONDS: i64 = 2;
 
 /// A Deployment's desired size and its ReplicaSets, as they are at the start of a round.
@@ -97,7 +102,8 @@ fn recreate(context: &ControllerContext<'_>, deployment: &Value, state: &Deploym
 fn rolling_update(context: &ControllerContext<'_>, deployment: &Value, state: &DeploymentRollout) {
     let old_replicas = state.old_replicas();
     let Some(new) = &state.new else {
-        let size = rollout::new_size(state.replicas, state.limits, 0, old_replicas);
+        let current_size = 0;
+        let size = rollout::new_size(state.replicas, state.limits, current_size, old_replicas);
         create_replica_set(context, deployment, size, &state.old);
         return;
     };
@@ -135,6 +141,7 @@ fn kubelet_lag(context: &ControllerContext<'_>, new_set: &Value) -> Option<Durat
         return None;
     }
 
+    // The error of `is_available` is the time until a ready pod has been ready for long enough.
     pods::controlled_by(context.store, new_set)
         .iter()
         .filter_map(|pod| pods::is_available(pod, KUBELET_LAG_SECONDS).err())
@@ -277,12 +284,13 @@ fn update_status(context: &ControllerContext<'_>, deployment: &Value, state: &De
     let replicas = state.replicas;
     let counts = DeploymentCounts::sum(&all_sets, new_set);
     let unavailable = (counts.total.max(replicas) - counts.available).max(0);
-    let has_minimum = counts.available >= replicas - state.limits.unavailable;
+    let has_minimum_availability = counts.available >= replicas - state.limits.unavailable;
     let failure = all_sets.iter().find_map(|set| json::condition(set, "ReplicaFailure"));
     let new_name = new_set.map_or("", |set| text(set, "/metadata/name"));
     let new_revision = new_set.map_or(0, revision);
 
-    let is_complete = [counts.updated, counts.total, counts.available] == [replicas; 3];
+    let is_complete =
+        counts.updated == replicas && counts.total == replicas && counts.available == replicas;
     let has_changed = differs_from_status(deployment, &counts);
     let is_past_deadline =
         !is_complete && !has_changed && is_overdue_or_requeue(context, deployment);
@@ -297,7 +305,7 @@ fn update_status(context: &ControllerContext<'_>, deployment: &Value, state: &De
         }
         deployment["status"]["unavailableReplicas"] = json!(unavailable);
 
-        set_available_condition(deployment, has_minimum);
+        set_available_condition(deployment, has_minimum_availability);
         copy_replica_failure(deployment, failure);
 
         let progress = if is_complete {
@@ -344,8 +352,8 @@ fn is_overdue_or_requeue(context: &ControllerContext<'_>, deployment: &Value) ->
     false
 }
 
-fn set_available_condition(deployment: &mut Value, has_minimum: bool) {
-    if has_minimum {
+fn set_available_condition(deployment: &mut Value, has_minimum_availability: bool) {
+    if has_minimum_availability {
         let message = "Deployment has minimum availability.";
         set_condition(deployment, "Available", "True", "MinimumReplicasAvailable", message);
     } else {

@@ -1,6 +1,9 @@
 //! The disruption controller: keeps the status of PodDisruptionBudgets up to date.
 //!
 //! The status says how many of the selected pods are healthy, and how many may be evicted.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own version of this
+//! controller. Objects are JSON values in a store.
 
 use super::{
     super::{
@@ -62,8 +65,8 @@ impl DisruptionCounts {
             selected.iter().filter(|pod| pods::is_ready(pod) && !pods::is_terminating(pod));
         let healthy = to_i64(healthy_pods.count());
 
-        // No pod may be evicted if the scale is needed but unknown, or if the budget sets neither
-        // of its two fields.
+        // The scale is the number of replicas of the pods' workloads. No pod may be evicted if it
+        // is needed but unknown, or if the budget sets neither `maxUnavailable` nor `minAvailable`.
         let scale = total_scale(store, &selected).unwrap_or(0);
         let resolve = |setting: &Value| {
             rollout::resolve_int_or_percent(setting, scale, Rounding::Up).unwrap_or(0)

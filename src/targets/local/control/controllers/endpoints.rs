@@ -2,6 +2,9 @@
 //!
 //! A Service with a selector gets both from the pods that it selects. For any other Service,
 //! Endpoints that were written by hand are mirrored into EndpointSlices.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own versions of
+//! these controllers. Objects are JSON values in a store.
 
 use super::{
     super::{
@@ -34,9 +37,8 @@ pub(super) fn reconcile(context: &ControllerContext<'_>) {
 
         let mut selected = context.store.list("Pod", Some(text(&service, "/metadata/namespace")));
         selected.retain(|pod| {
-            selector::holds(pod_selector, labels(pod))
-                && !text(pod, "/status/podIP").is_empty()
-                && !pods::is_finished(pod)
+            let has_selected_labels = selector::holds(pod_selector, labels(pod));
+            has_selected_labels && !text(pod, "/status/podIP").is_empty() && !pods::is_finished(pod)
         });
         sync_slices(context, &service, &selected);
         sync_endpoints(context, &service, &selected);
@@ -217,8 +219,9 @@ fn publishes_not_ready(service: &Value) -> bool {
     service["spec"]["publishNotReadyAddresses"] == true
 }
 
-/// Whether the pod takes traffic. For a Compose service it is enough to run, because Docker
-/// resolves the name of a running container whether it is healthy or not.
+/// Whether the pod takes traffic. If the pod was converted from a Docker Compose service, it only
+/// has to run, because Docker resolves the name of a running container whether it is healthy or
+/// not.
 fn is_serving(pod: &Value) -> bool {
     let is_from_compose = pod["metadata"]["labels"].get(compose::SERVICE).is_some();
     pods::is_ready(pod)
@@ -250,7 +253,7 @@ fn create_or_update(context: &ControllerContext<'_>, object: &Value, fields: &[&
         }
     });
     if updated.is_none() {
-        // Nothing else creates objects between the two calls.
+        // This cannot fail with a conflict: nothing else creates objects between the two calls.
         drop(context.store.create(object.clone()));
     }
 }

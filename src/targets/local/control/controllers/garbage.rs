@@ -1,12 +1,15 @@
 //! The garbage collector: deletes objects whose owners are gone, and empties and removes
 //! namespaces that are being deleted.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own version of this
+//! controller. Objects are JSON values in a store.
 
 use super::{
     super::{
         deletion,
         json::{self, key_of, list, text},
     },
-    ControllerContext,
+    ControllerContext, DEFAULT_GRACE_PERIOD,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -23,7 +26,7 @@ pub(super) fn reconcile(context: &ControllerContext<'_>) {
     for object in objects.iter().filter(|object| !is_being_deleted(object)) {
         let namespace = text(object, "/metadata/namespace");
         if is_orphaned(object, &uids) || terminating_namespaces.contains(namespace) {
-            deletion::delete(context.store, object, None);
+            deletion::delete(context.store, object, DEFAULT_GRACE_PERIOD);
         }
     }
 

@@ -1,4 +1,8 @@
 //! The Job controller: starts pods until enough of them have succeeded or too many have failed.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own version of this
+//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
+//! over that store.
 
 use super::{
     super::{
@@ -7,7 +11,7 @@ use super::{
         json::{self, holds, number, set_condition, text},
         pods,
     },
-    ControllerContext,
+    ControllerContext, DEFAULT_GRACE_PERIOD,
 };
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -21,7 +25,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(360);
 const MAX_DOUBLINGS: usize = 6;
 
 pub(super) fn reconcile(context: &ControllerContext<'_>, job: &Value) {
-    if holds(job, "Complete") || holds(job, "Failed") {
+    let has_final_condition = holds(job, "Complete") || holds(job, "Failed");
+    if has_final_condition {
         return;
     }
 
@@ -34,16 +39,16 @@ pub(super) fn reconcile(context: &ControllerContext<'_>, job: &Value) {
     let parallelism = spec_count(job, "parallelism").unwrap_or(1);
     let backoff_limit = spec_count(job, "backoffLimit").unwrap_or(DEFAULT_BACKOFF_LIMIT);
     let exceeds_backoff_limit = failed > backoff_limit || count_restarts(&job_pods) > backoff_limit;
-    let desired = parallelism.min(completions.saturating_sub(succeeded));
+    let desired_active = parallelism.min(completions.saturating_sub(succeeded));
 
     if exceeds_backoff_limit || job["spec"]["suspend"] == true {
         for pod in job_pods.iter().filter(|pod| pods::is_active(pod)) {
-            pods::delete(context.store, pod, None);
+            pods::delete(context.store, pod, DEFAULT_GRACE_PERIOD);
         }
-    } else if active < desired {
+    } else if active < desired_active {
         match remaining_backoff(&job_pods, failed) {
             Some(remaining) => context.requeue_after(remaining),
-            None => create_pods(context, job, desired - active),
+            None => create_pods(context, job, desired_active - active),
         }
     }
 

@@ -3,6 +3,10 @@
 //!
 //! [`reconcile`] runs each controller once. A controller that waits for time to pass asks for
 //! another round with [`ControllerContext::requeue_after`].
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own versions of the
+//! controllers of Kubernetes. The *store* holds the objects of that simulated cluster as JSON
+//! values.
 
 mod claims;
 mod daemon_set;
@@ -23,12 +27,15 @@ pub(super) use claims::admit as admit_claim;
 use serde_json::Value;
 use std::{cell::Cell, time::Duration};
 
-/// The state that the controllers share during one round.
+/// Makes a deletion use the object's own grace period, and not override it.
+const DEFAULT_GRACE_PERIOD: Option<u64> = None;
+
+/// The state that the controllers share during one round, which is one call of [`reconcile`].
 struct ControllerContext<'a> {
     store: &'a ClusterStore,
     /// The options with which the cluster was started.
     options: &'a LocalOptions,
-    /// The power state of the nodes.
+    /// Which nodes a scenario has powered off.
     nodes: &'a NodePower,
     /// The shortest delay after which a controller has asked for another round.
     requeue_delay: Cell<Option<Duration>>,

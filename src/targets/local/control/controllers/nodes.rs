@@ -1,5 +1,9 @@
 //! The node lifecycle controller: marks and taints nodes that have stopped posting their status,
 //! and evicts pods whose tolerations have run out.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own version of this
+//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
+//! over that store.
 
 use super::{
     super::{
@@ -8,7 +12,7 @@ use super::{
         json::{entry, holds, list, list_mut, number, set_condition, text},
         pods, taint,
     },
-    ControllerContext,
+    ControllerContext, DEFAULT_GRACE_PERIOD,
 };
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -18,12 +22,12 @@ const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 pub(super) fn reconcile(context: &ControllerContext<'_>) {
-    let grace = context.options.monitor_grace;
+    let monitor_grace_period = context.options.monitor_grace;
     for node in context.store.list("Node", None) {
         match context.nodes.powered_off_for(text(&node, "/metadata/name")) {
             None => mark_ready(context, &node),
-            Some(silence) if silence < grace => {
-                context.requeue_after(grace.saturating_sub(silence));
+            Some(off_for) if off_for < monitor_grace_period => {
+                context.requeue_after(monitor_grace_period.saturating_sub(off_for));
             }
             Some(_) => mark_unreachable(context, &node),
         }
@@ -41,7 +45,8 @@ pub(super) fn reconcile(context: &ControllerContext<'_>) {
 }
 
 fn mark_ready(context: &ControllerContext<'_>, node: &Value) {
-    if holds(node, "Ready") && !list(node, "/spec/taints").iter().any(is_unreachable_taint) {
+    let has_ready_condition = holds(node, "Ready");
+    if has_ready_condition && !list(node, "/spec/taints").iter().any(is_unreachable_taint) {
         return;
     }
 
@@ -102,9 +107,10 @@ fn evict_if_due(context: &ControllerContext<'_>, pod: &Value, node: &Value, tain
     let toleration = taint::find_toleration(pod, taint);
     let is_out_of_service = text(taint, "/key") == OUT_OF_SERVICE && !holds(node, "Ready");
     if is_out_of_service && toleration.is_none() {
-        // With this taint the operator confirms that the node is off, so its pods are removed
+        // With this taint an administrator confirms that the node is off, so its pods are removed
         // without waiting for the kubelet.
-        pods::delete(context.store, pod, Some(0));
+        let grace_seconds = Some(0);
+        pods::delete(context.store, pod, grace_seconds);
         return;
     }
     if pods::is_terminating(pod) {
@@ -138,5 +144,5 @@ fn evict_if_due(context: &ControllerContext<'_>, pod: &Value, node: &Value, tain
         &message,
         "taint-eviction-controller",
     );
-    pods::delete(context.store, pod, None);
+    pods::delete(context.store, pod, DEFAULT_GRACE_PERIOD);
 }

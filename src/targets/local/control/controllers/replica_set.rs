@@ -1,4 +1,8 @@
 //! The ReplicaSet controller: creates and deletes pods until `spec.replicas` of them are active.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own version of this
+//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
+//! over that store.
 
 use super::{
     super::{
@@ -7,7 +11,7 @@ use super::{
         pods,
         store::ApiRefusal,
     },
-    ControllerContext, is_available_or_requeue,
+    ControllerContext, DEFAULT_GRACE_PERIOD, is_available_or_requeue,
 };
 use crate::manifest::selector;
 use serde_json::{Value, json};
@@ -74,7 +78,7 @@ fn create_pod(context: &ControllerContext<'_>, set: &Value) -> Result<Arc<Value>
 }
 
 fn delete_pod(context: &ControllerContext<'_>, set: &Value, pod: &Value) {
-    pods::delete(context.store, pod, None);
+    pods::delete(context.store, pod, DEFAULT_GRACE_PERIOD);
     let message = format!("Deleted pod: {}", text(pod, "/metadata/name"));
     events::record_event(
         context.store,
@@ -86,7 +90,8 @@ fn delete_pod(context: &ControllerContext<'_>, set: &Value, pod: &Value) {
     );
 }
 
-/// `failure` is the reason why a pod could not be created in this round.
+/// Writes the pod counts to the ReplicaSet's status. `failure` is the reason why a pod could not be
+/// created in this round.
 fn update_status(
     context: &ControllerContext<'_>,
     set: &Value,
@@ -122,6 +127,7 @@ fn update_status(
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct DeletionRank {
     is_unscheduled: bool,
+    /// 0 for `Running`, 1 for `Unknown`, and 2 for any other phase.
     phase: u8,
     is_not_ready: bool,
     created_at: String,

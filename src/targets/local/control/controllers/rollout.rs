@@ -1,5 +1,9 @@
 //! The arithmetic of a Deployment's rollout: how far the new ReplicaSet may grow and the old ones
 //! may shrink in one step.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own Deployment
+//! controller, which uses these functions. The *new* ReplicaSet has the current pod template, and
+//! all others are *old*.
 
 use serde_json::Value;
 
@@ -101,13 +105,13 @@ pub(super) fn old_sizes(
         removable -= unhealthy;
     }
 
-    // Then as many more as leave the minimum available.
+    // Then healthy pods go, as long as the minimum number stays available.
     let available = new.available + old.iter().map(|set| set.available).sum::<i64>();
-    let mut spare = available - min_available;
+    let mut above_minimum = available - min_available;
     for size in &mut sizes {
-        let removed = (*size).clamp(0, spare.max(0));
+        let removed = (*size).clamp(0, above_minimum.max(0));
         *size -= removed;
-        spare -= removed;
+        above_minimum -= removed;
     }
     sizes
 }

@@ -3,6 +3,10 @@
 //!
 //! Pods are created and deleted one at a time, unless `podManagementPolicy` is `Parallel`. Each
 //! version of the pod template is kept in a ControllerRevision.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own version of this
+//! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
+//! over that store.
 
 use super::{
     super::{
@@ -12,7 +16,7 @@ use super::{
         pods, random,
         store::ApiRefusal,
     },
-    ControllerContext, claims, is_available_or_requeue,
+    ControllerContext, DEFAULT_GRACE_PERIOD, claims, is_available_or_requeue,
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
@@ -32,12 +36,12 @@ struct RevisionNames<'a> {
 }
 
 pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
-    let update = ensure_revision(context, set);
+    let update_revision = ensure_revision(context, set);
     let current = match text(set, "/status/currentRevision") {
-        "" => update.as_str(),
+        "" => update_revision.as_str(),
         current => current,
     };
-    let revisions = RevisionNames { current, update: &update };
+    let revisions = RevisionNames { current, update: &update_revision };
 
     sync_pods(context, set, revisions);
     update_status(context, set, revisions);
@@ -55,6 +59,7 @@ fn sync_pods(context: &ControllerContext<'_>, set: &Value, revisions: RevisionNa
         return;
     }
 
+    // Scale down, from the highest ordinal.
     let ordinals = desired_ordinals(set);
     for (ordinal, pod) in existing.iter().rev() {
         if ordinals.contains(ordinal) {
@@ -89,7 +94,7 @@ fn create_missing_pods(
         let may_go_on = match existing.get(&ordinal) {
             Some(pod) if pods::is_finished(pod) => {
                 // A pod that ended is replaced; that is not a rollout.
-                pods::delete(context.store, pod, None);
+                pods::delete(context.store, pod, DEFAULT_GRACE_PERIOD);
                 create_pod(context, set, ordinal, revision);
                 !ordered
             }
@@ -194,7 +199,7 @@ fn build_pod(context: &ControllerContext<'_>, set: &Value, ordinal: i64, revisio
 }
 
 fn delete_pod(context: &ControllerContext<'_>, set: &Value, pod: &Value) {
-    pods::delete(context.store, pod, None);
+    pods::delete(context.store, pod, DEFAULT_GRACE_PERIOD);
     let message = format!("delete Pod {} in StatefulSet {} successful", name(pod), name(set));
     record_event(context, set, "SuccessfulDelete", &message);
 }
@@ -259,7 +264,7 @@ fn delete_scaled_down_claims(context: &ControllerContext<'_>, set: &Value) {
             let Some(ordinal) = claim_ordinal(set, template, &claim) else { continue };
             let pod_key = key_of("Pod", namespace, &pod_name(set, ordinal));
             if !ordinals.contains(&ordinal) && context.store.get(&pod_key).is_none() {
-                deletion::delete(context.store, &claim, None);
+                deletion::delete(context.store, &claim, DEFAULT_GRACE_PERIOD);
             }
         }
     }

@@ -1,5 +1,9 @@
 //! Sends the cases to an API server, and writes each answer as one line that can be compared.
 //!
+//! This is part of the differential test, which compares our own API server with the real one. A
+//! *case* is a sequence of requests. The *plain* object of a kind is a valid one, which the cases
+//! vary.
+//!
 //! The line of an accepted request is `ok`, followed by the defaults that the server filled in. Any
 //! other line is a refusal.
 
@@ -129,6 +133,7 @@ fn applied_defaults(
 ) -> BTreeSet<String> {
     let sent = flatten(sent);
     let stored = flatten(stored);
+    // `cases.yaml` lists the fields that are not compared, and those that each server chooses.
     let ignored = json::strings(&cases.file, "/ignored");
     let allocated = json::strings(&cases.file, "/allocated");
 

@@ -1,8 +1,11 @@
 //! Generates the requests of the differential test from `fixtures/apiserver/cases.yaml` and a seed.
 //!
-//! That file has a plain object of each kind, and a list of topics. A topic varies one part of the
-//! plain object with merge patches: its `choices` are valid, and its `mistakes` are not. Each patch
-//! becomes a case for the topic's first kind, and one for another kind that the seed picks.
+//! That test sends the same requests to our own API server and to the real one.
+//!
+//! The file has a valid, *plain* object of each kind, and a list of *topics*. A topic varies one
+//! part of the plain object with merge patches: its `choices` are valid, and its `mistakes` are
+//! not. Each patch becomes a case for the topic's first kind, and one for another kind that the
+//! seed picks.
 
 use super::super::{
     json::{self, list, map, text},
@@ -14,8 +17,8 @@ use std::{env, fs, path::PathBuf};
 
 /// One `apply` of an object.
 pub(super) struct ApplyRequest {
-    /// Such as `resources StatefulSet c1 plain`: the topic, the kind, the case's choice or mistake,
-    /// and the step.
+    /// A name such as `resources StatefulSet c1 plain`: the topic, the kind, the case's choice or
+    /// mistake, and the step.
     pub(super) title: String,
     pub(super) object: Value,
     /// Whether the request belongs to a case from a topic's `mistakes`.
@@ -82,12 +85,12 @@ impl DifferentialCases {
 
     /// Returns a hash that changes whenever a request does.
     pub(super) fn digest(&self) -> String {
-        let mut sent = String::new();
+        let mut all_objects = String::new();
         for case in &self.all {
-            sent.extend(case.setup.iter().map(Value::to_string));
-            sent.extend(case.requests.iter().map(|request| request.object.to_string()));
+            all_objects.extend(case.setup.iter().map(Value::to_string));
+            all_objects.extend(case.requests.iter().map(|request| request.object.to_string()));
         }
-        random::hash(&sent)
+        random::hash(&all_objects)
     }
 
     /// Adds the cases for one patch of a topic. `id` is `c0` for the first choice, `m0` for the
@@ -156,6 +159,8 @@ impl DifferentialCases {
             } else {
                 json::set_default(&mut object, "/metadata/namespace", namespace.as_str().into());
             }
+            // In such a topic each request creates its own object, instead of updating the last
+            // one.
             if topic["apart"] == true {
                 object["metadata"]["name"] = format!("redis-{number}").into();
             }
@@ -166,14 +171,9 @@ impl DifferentialCases {
             });
         }
 
-        let setting = setup_objects(topic, kind, &namespace);
-        let is_deleted = topic["namespace"]["deleted"] == true;
-        self.all.push(DifferentialCase {
-            namespace,
-            setup: setting,
-            is_namespace_deleted: is_deleted,
-            requests,
-        });
+        let setup = setup_objects(topic, kind, &namespace);
+        let is_namespace_deleted = topic["namespace"]["deleted"] == true;
+        self.all.push(DifferentialCase { namespace, setup, is_namespace_deleted, requests });
     }
 }
 

@@ -1,6 +1,8 @@
 //! Sends the same creations and updates to our API server and to the real one, and compares the
 //! answers and the defaults.
 //!
+//! Our API server is that of the local target, which simulates a cluster on this machine.
+//!
 //! The real one's answers are recorded in `fixtures/apiserver/answers.tsv`. To record them again,
 //! and to try another seed:
 //!
@@ -25,7 +27,8 @@ const RECORD_COMMAND: &str = "UPDATE=1 cargo test --lib differential -- --ignore
 /// The seed of the recorded answers.
 const SEED: u64 = 1;
 
-/// The methods of `report` that refuse an object, separated by spaces.
+/// The methods that refuse an object, separated by spaces. The rules in
+/// `src/manifest/object/refusal` call them on a variable named `report`.
 const REFUSING: &str = "refuse refuse_as required needed forbidden invalid duplicate one_of \
                         not_negative port port_name name";
 
@@ -133,6 +136,7 @@ fn confirmed_lines(
     confirmed
 }
 
+/// Whether the real server refuses the same request for the same field as our server.
 fn confirms(real_answer: &str, our_refusal: &str) -> bool {
     match answers::shared_field(our_refusal, real_answer) {
         // That the whole `spec` is immutable says nothing about a field in it.

@@ -1,5 +1,7 @@
-//! Our side of the differential test: the API server of the local target. Objects are applied in
-//! the same way as during the `upgrade` event.
+//! Wraps the API server of the local target for the differential test, which compares it with the
+//! real one.
+//!
+//! Objects are applied in the same way as when a scenario upgrades a deployment.
 
 use super::{
     super::{api, deletion, json, merge, store::ClusterStore},
@@ -30,10 +32,11 @@ impl OurApiServer {
 
     /// Applies the object. Returns it as it is stored, or the refusal.
     fn put(&self, object: &Object) -> Result<Value, String> {
-        if let Some(misfit) = object.misfits().into_iter().next() {
-            return Err(misfit.reason);
+        if let Some(schema_violation) = object.misfits().into_iter().next() {
+            return Err(schema_violation.reason);
         }
 
+        // `kubectl apply` would remove an old `rollingUpdate`, which a server-side apply leaves.
         if let Some(live) = self.store.get(&json::key(&object.json))
             && let Some(patch) = strategy_patch(&live, &object.json)
         {
@@ -56,7 +59,8 @@ impl ComparedServer for OurApiServer {
 
     fn apply(&mut self, request: &ApplyRequest) -> Result<Value, String> {
         let object = Object::made(request.object.clone(), Place::default());
-        // The `check` command validates the object as it is written, without defaults.
+        // The `check` command validates the object as it is written, without defaults. It must not
+        // refuse an object that the server accepts.
         let predicted = object.refusals();
         let reply = self.put(&object);
         self.refusal_sites.push(Refusal::take_sites());

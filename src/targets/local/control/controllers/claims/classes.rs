@@ -1,4 +1,7 @@
 //! Looks up the StorageClass of a claim, and its capabilities.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own PersistentVolume
+//! controller, which uses these functions.
 
 use super::super::{
     super::{
@@ -38,7 +41,8 @@ pub(in super::super) fn waits_for_consumer(context: &ControllerContext<'_>, clai
         .is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer")
 }
 
-/// Whether this cluster's provisioner really expands volumes of the class.
+/// Whether volumes of the class are really expanded. Only the provisioner that imitates a cloud
+/// disk does that, and only if the class has the parameter `resizer`.
 pub(super) fn has_resizer(class: &Value) -> bool {
     class["provisioner"] == DISK && class["parameters"]["resizer"] == "true"
 }

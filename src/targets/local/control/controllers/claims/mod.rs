@@ -1,5 +1,8 @@
 //! The PersistentVolume controller: binds each claim to an existing volume or to one that its class
 //! provisions, and reclaims the volumes of deleted claims.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own version of this
+//! controller. Objects are JSON values in a store.
 
 mod classes;
 mod provision;
@@ -12,7 +15,7 @@ use super::{
         pods,
         store::{ApiRefusal, ClusterStore},
     },
-    ControllerContext,
+    ControllerContext, DEFAULT_GRACE_PERIOD,
     node_selector::volume_allows_node,
 };
 use crate::manifest::{Quantity, defaults, selector};
@@ -261,7 +264,7 @@ fn sync_volume(context: &ControllerContext<'_>, volume: &Value) {
     }
 
     if volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete" {
-        deletion::delete(context.store, volume, None);
+        deletion::delete(context.store, volume, DEFAULT_GRACE_PERIOD);
     } else {
         set_phase(context, volume, "Released");
     }

@@ -2,6 +2,9 @@
 //!
 //! Each of these rules has a `topologyKey`, which names a node label. The nodes that have the same
 //! value for that label form a domain, such as a zone.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own scheduler, which
+//! uses these functions.
 
 use super::super::super::{
     json::{labels, list, number, text},
@@ -99,7 +102,7 @@ pub(super) fn rejection_reason(
         .find_map(|constraint| spread_violation(pod, constraint, node, cluster))
 }
 
-/// `kind` is `podAffinity` or `podAntiAffinity`.
+/// Returns the pod's required terms of this `kind`, which is `podAffinity` or `podAntiAffinity`.
 fn required_terms<'a>(pod: &'a Value, kind: &str) -> &'a [Value] {
     list(pod, &format!("/spec/affinity/{kind}/{REQUIRED}"))
 }

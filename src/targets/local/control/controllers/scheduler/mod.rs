@@ -1,6 +1,10 @@
 //! Finds a node for each pod, or says why there is none.
 //!
 //! Like kube-scheduler, it first filters the nodes and then picks the best of the rest.
+//!
+//! The local target runs pods on this machine without a cluster, so it has its own scheduler.
+//! Objects are JSON values in a store, and a *round* is one pass of all controllers over that
+//! store.
 
 mod affinity;
 mod storage;
@@ -47,7 +51,8 @@ pub(super) fn reconcile(context: &ControllerContext<'_>) {
 fn assign(context: &ControllerContext<'_>, pod: &Value, node_name: &str) {
     let claims_are_bound = storage::reserve(context, pod, node_name);
     if !claims_are_bound {
-        // Its volumes are being provisioned. That change starts another round.
+        // The pod's volumes are being provisioned. That changes objects, which starts another
+        // round.
         return;
     }
 
