@@ -1,5 +1,9 @@
 //! Reads the subject of a check that needs no earlier request: a setting, a log, an object of the
-//! manifests or a file. Reading changes nothing, and yields the same kind of answers as a request.
+//! manifests or a file.
+//!
+//! Reading changes nothing. It yields the same kind of answers as a request does, so that a `Then`
+//! step can compare both in the same way. An *addressee* is the receiver as the step names it, such
+//! as `each replica`. A *run* of a container lasts from one of its starts to its end.
 
 use super::{
     addressee::{Receivers, receivers},
@@ -39,7 +43,8 @@ pub(super) async fn read(
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
     let may_be_absent = check.is_about_existence();
-    // A check that denies a text must also see the logs of earlier runs.
+    // A negative check, such as `does not contain`, must also see the logs of earlier runs. Only
+    // a negative comparison has a positive form.
     let needs_earlier_logs = check.comparison.positive_form().is_some();
 
     match reading {
@@ -49,8 +54,12 @@ pub(super) async fn read(
         Reading::Log(Addressee::Workload(name)) => {
             Ok(vec![read_workload_log(world, name, needs_earlier_logs).await?])
         }
-        Reading::Log(to) => read_redis_logs(world, to, needs_earlier_logs, timeout).await,
-        Reading::Setting(name, to) => read_setting(world, &name.to_lowercase(), to, timeout).await,
+        Reading::Log(addressee) => {
+            read_redis_logs(world, addressee, needs_earlier_logs, timeout).await
+        }
+        Reading::Setting(name, addressee) => {
+            read_setting(world, &name.to_lowercase(), addressee, timeout).await
+        }
     }
 }
 
@@ -58,39 +67,42 @@ pub(super) async fn read(
 async fn read_setting(
     world: &mut World,
     name: &str,
-    to: &Addressee,
+    addressee: &Addressee,
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
-    let Receivers { all: instances, missing } = receivers(world, to, timeout).await?;
+    let Receivers { all: instances, missing: missing_message } =
+        receivers(world, addressee, timeout).await?;
 
     let mut answers = Vec::new();
     for instance in &instances {
-        let origin = AnswerSource {
+        let source = AnswerSource {
             title: format!("{name}{}", instance.message_suffix(&instances)),
             place: Some(instance.place_of_setting(name)),
             kind: AnswerKind::Setting(name.to_owned()),
         };
         let answer = if instance.answers {
             let value = world.setting_of(instance, name).await?;
+            // The value may be a password, which must be redacted in all output.
             world.evidence().secrets_of(&json!({ name: value }));
-            origin.setting(value.as_deref())
+            source.setting(value.as_deref())
         } else {
-            origin.answer(AnswerStatus::NoAnswer, &format!("{} does not answer", instance.name))
+            source.answer(AnswerStatus::NoAnswer, &format!("{} does not answer", instance.name))
         };
         answers.push(answer);
     }
-    answers.extend(missing.as_deref().map(answer_for_missing_receivers));
+    answers.extend(missing_message.as_deref().map(answer_for_missing_receivers));
     Ok(answers)
 }
 
 /// Reads the log of each Redis that the addressee stands for.
 async fn read_redis_logs(
     world: &mut World,
-    to: &Addressee,
+    addressee: &Addressee,
     needs_earlier_logs: bool,
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
-    let Receivers { all: instances, missing } = receivers(world, to, timeout).await?;
+    let Receivers { all: instances, missing: missing_message } =
+        receivers(world, addressee, timeout).await?;
 
     let mut answers = Vec::new();
     for instance in &instances {
@@ -99,53 +111,61 @@ async fn read_redis_logs(
         let current_log = read_redis_log(world, instance, runs.len()).await?;
         answers.push(prepend_earlier_runs(current_log, &runs));
     }
-    answers.extend(missing.as_deref().map(answer_for_missing_receivers));
+    answers.extend(missing_message.as_deref().map(answer_for_missing_receivers));
     Ok(answers)
 }
 
-fn answer_for_missing_receivers(description: &str) -> RequestAnswer {
-    let origin = AnswerSource { title: "the request".into(), place: None, kind: AnswerKind::Other };
-    origin.answer(AnswerStatus::NotSent, description)
+/// Returns the answer that reports the Redis instances that should be running and are not.
+fn answer_for_missing_receivers(message: &str) -> RequestAnswer {
+    let source = AnswerSource { title: "the request".into(), place: None, kind: AnswerKind::Other };
+    source.answer(AnswerStatus::NotSent, message)
 }
 
-/// Returns the answer for an object or a file that does not exist. `doubt` says why its name may be
-/// mistyped.
-fn answer_for_absence(title: String, place: Option<Place>, doubt: Option<String>) -> RequestAnswer {
-    AnswerSource { title, place, kind: AnswerKind::Missing(doubt) }
+/// Returns the answer for an object or a file that does not exist. `typo_hint` says why its name
+/// may be mistyped.
+fn answer_for_absence(
+    title: String,
+    place: Option<Place>,
+    typo_hint: Option<String>,
+) -> RequestAnswer {
+    AnswerSource { title, place, kind: AnswerKind::Missing(typo_hint) }
         .typed(TypedValue::from_json(&Value::Null))
 }
 
+/// Reads an object as the user wrote it in the manifests.
 fn read_object(world: &World, name: &str, may_be_absent: bool) -> StepResult<RequestAnswer> {
-    let set = world.stage.written()?;
+    let manifests = world.stage.written()?;
 
-    let exists = set.objects.iter().any(|object| object.is_called(name));
+    let exists = manifests.objects.iter().any(|object| object.is_called(name));
     if !exists && may_be_absent {
         // A missing object has no line, so a violation points at the Redis container.
         let place = world.stage.place_of_field("");
-        let doubt = doubt_about_name(&set, name);
-        return Ok(answer_for_absence(format!("object {name}"), place, doubt));
+        let typo_hint = doubt_about_name(&manifests, name);
+        return Ok(answer_for_absence(format!("object {name}"), place, typo_hint));
     }
-    // Under a mutant, the name is not mistyped.
+    // A mutant is a deliberate mistake that a run puts into the manifests. If an object is missing
+    // under a mutant, that is a violation and not a mistyped name.
     let is_under_mutant = world.mutated() && world.stage.case.mutant.is_some();
     if !exists && is_under_mutant {
         return Err(Failure::violated(format!("the manifests have no object {name}")));
     }
 
-    let objects: Vec<&Object> = set.objects.iter().collect();
+    let objects: Vec<&Object> = manifests.objects.iter().collect();
     names::only("object", name, &objects).map(answer_for_object)
 }
 
 /// Returns an object of the manifests as an answer.
 pub(super) fn answer_for_object(object: &Object) -> RequestAnswer {
-    let origin = AnswerSource {
+    let source = AnswerSource {
         title: object.key().to_string(),
         place: Some(object.place.clone()),
         kind: AnswerKind::Object(Arc::new(object.clone())),
     };
-    origin.typed(written(object))
+    source.typed(written(object))
 }
 
-/// Reads a file below the repository's root.
+/// Reads a file below the repository's root. The check is skipped if the run tests an untrusted
+/// change that may not use this path.
 async fn read_file(world: &World, name: &str, may_be_absent: bool) -> StepResult<RequestAnswer> {
     let path = world.stage.case.subject.config.root().join(name);
     if !world.stage.trust().admits_path(&path) {
@@ -168,32 +188,33 @@ async fn read_file(world: &World, name: &str, may_be_absent: bool) -> StepResult
         Failure::broken(format!("{name}:{line} is no text; save the file as UTF-8"))
     })?;
 
+    // Secrets in the file must be redacted in all output.
     world.evidence().redactor().learn_from_output(text.as_bytes());
     Ok(answer_for_file(name, text))
 }
 
-/// If the file is one YAML or JSON object, the answer has fields whose lines are known. Otherwise
-/// it is a text.
+/// Returns a file as an answer. If the file is one YAML or JSON object, the answer has fields whose
+/// lines are known. Otherwise the answer is plain text.
 fn answer_for_file(name: &str, text: String) -> RequestAnswer {
     let title = format!("the file {name}");
     let place = Place::of_file(name);
     let document = only_document(&text, &place.file).filter(|object| object.json.is_object());
     let Some(object) = document else {
-        let origin = AnswerSource { title, place: Some(place), kind: AnswerKind::File(None) };
-        return origin.answer(AnswerStatus::Result, &text);
+        let source = AnswerSource { title, place: Some(place), kind: AnswerKind::File(None) };
+        return source.answer(AnswerStatus::Result, &text);
     };
 
     let value = TypedValue { text, ..TypedValue::from_json(&object.json) };
-    let origin = AnswerSource {
+    let source = AnswerSource {
         title,
         place: Some(object.place.clone()),
         kind: AnswerKind::File(Some(Arc::new(object))),
     };
-    origin.typed(value)
+    source.typed(value)
 }
 
-/// Returns a reason to think that the path is mistyped: its first missing part has a neighbour with
-/// nearly the same name.
+/// Returns a message if the path looks mistyped. That is the case if the first of its components
+/// that does not exist has a neighbour with nearly the same name.
 fn doubt_about_file(path: &Path) -> Option<String> {
     let first_missing = path.ancestors().take_while(|part| !part.exists()).last()?;
     let is_folder = first_missing != path;
@@ -210,8 +231,9 @@ fn doubt_about_file(path: &Path) -> Option<String> {
     )
 }
 
-/// Returns the logs that were followed during the scenario: those of the instance's pod, and those
-/// of the pods of its workload that were replaced under another name.
+/// Returns the logs that were collected in the background during the scenario, one for each run.
+/// They come from the instance's pod, and from pods of the same workload that have since been
+/// replaced under another name.
 async fn followed_logs(
     world: &mut World,
     instance: &ServerInstance,
@@ -235,24 +257,24 @@ fn prepend_earlier_runs(current: RequestAnswer, runs: &[FollowedLog]) -> Request
     earlier_texts.retain(|text| !current.text.contains(text.trim()));
     let text = earlier_texts.concat() + &current.text;
 
-    let reason_for_cut = runs.iter().find_map(|run| run.truncation_reason.as_ref());
-    let gap = reason_for_cut.map(|why| {
-        format!("a part of the log is missing: {why}; check the log in an earlier step")
+    let truncation_reason = runs.iter().find_map(|run| run.truncation_reason.as_ref());
+    let incomplete_reason = truncation_reason.map(|reason| {
+        format!("a part of the log is missing: {reason}; check the log in an earlier step")
     });
     RequestAnswer {
-        incomplete_reason: current.incomplete_reason.or(gap),
+        incomplete_reason: current.incomplete_reason.or(incomplete_reason),
         ..current.origin.answer(AnswerStatus::Result, &text)
     }
 }
 
-/// Reads the output of one Redis, and its `logfile` if it has one. The answer has a gap if that
-/// file covers fewer starts than `run_count`.
+/// Reads the output of one Redis, and its `logfile` if it has one. If that file cannot be read, or
+/// covers fewer starts than `run_count`, the answer is marked as incomplete.
 async fn read_redis_log(
     world: &mut World,
     instance: &ServerInstance,
     run_count: usize,
 ) -> StepResult<RequestAnswer> {
-    let origin = AnswerSource {
+    let source = AnswerSource {
         title: format!("the log of {}", instance.name),
         place: Some(instance.server.id.place.clone()),
         kind: AnswerKind::Log,
@@ -260,35 +282,38 @@ async fn read_redis_log(
     let target = world.stage.target().await?;
     let output = container_log(target.as_ref(), &instance.container).await?;
 
-    let file = live_or_written_setting(world, instance, "logfile").await?;
-    let logs_to_output = file.is_empty() || file.starts_with("/dev/std") || file.contains("/fd/");
+    let log_file = live_or_written_setting(world, instance, "logfile").await?;
+    let logs_to_output =
+        log_file.is_empty() || log_file.starts_with("/dev/std") || log_file.contains("/fd/");
     if logs_to_output {
-        return Ok(origin.answer(AnswerStatus::Result, &output));
+        return Ok(source.answer(AnswerStatus::Result, &output));
     }
 
     let directory = live_or_written_setting(world, instance, "dir").await?;
-    let path = Path::new(&directory).join(&file).display().to_string();
+    let path = Path::new(&directory).join(&log_file).display().to_string();
     let Some(content) = read_log_file(target.as_ref(), instance, &path).await? else {
-        let gap =
-            format!("Redis logs to {file}, which is empty or cannot be read; set `logfile \"\"`");
+        let incomplete_reason = format!(
+            "Redis logs to {log_file}, which is empty or cannot be read; set `logfile \"\"`"
+        );
         return Ok(RequestAnswer {
-            incomplete_reason: Some(gap),
-            ..origin.answer(AnswerStatus::Result, &output)
+            incomplete_reason: Some(incomplete_reason),
+            ..source.answer(AnswerStatus::Result, &output)
         });
     };
 
     let text = output + &content;
-    let mut answer = origin.answer(AnswerStatus::Result, &text);
+    let mut answer = source.answer(AnswerStatus::Result, &text);
     let logged_starts = text.matches(BANNER).count().max(1);
     if run_count > logged_starts {
         answer.incomplete_reason = Some(format!(
-            "{file} did not outlive the restart; check the log before it, or set `logfile \"\"`"
+            "{log_file} did not outlive the restart; check the log before it, or set `logfile \"\"`"
         ));
     }
     Ok(answer)
 }
 
-/// Returns `None` if Redis does not answer, or if the file is empty or cannot be read.
+/// Reads a file in the container of Redis. Returns `None` if Redis does not answer, or if the file
+/// is empty or cannot be read.
 async fn read_log_file(
     target: &dyn Target,
     instance: &ServerInstance,
@@ -304,8 +329,8 @@ async fn read_log_file(
     Ok(Some(String::from_utf8_lossy(&output.stdout).into_owned()))
 }
 
-/// Returns the value of a setting. A log can also be read while Redis does not answer, so the
-/// manifests stand in for `CONFIG GET`.
+/// Returns the value of a setting from `CONFIG GET`, or else from the manifests. The fallback is
+/// needed because a log can also be read while Redis does not answer.
 async fn live_or_written_setting(
     world: &mut World,
     instance: &ServerInstance,
@@ -331,8 +356,8 @@ async fn read_workload_log(
     name: &str,
     needs_earlier_logs: bool,
 ) -> StepResult<RequestAnswer> {
-    let set = world.stage.set()?;
-    let (workload, container) = names::workload(&set, name)?;
+    let manifests = world.stage.set()?;
+    let (workload, container) = names::workload(&manifests, name)?;
     let pods = Box::pin(workloads::running_or_completed_pods(world, &workload)).await?;
 
     let target = world.stage.target().await?;
@@ -341,7 +366,7 @@ async fn read_workload_log(
         text += &container_log(target.as_ref(), &container_in(pod, container)).await?;
     }
 
-    let origin = AnswerSource {
+    let source = AnswerSource {
         title: format!("the log of {}", workload.object.key()),
         place: Some(workload.object.place.clone()),
         kind: AnswerKind::Log,
@@ -349,15 +374,17 @@ async fn read_workload_log(
     let runs = earlier_logs::for_workload(world, &workload.object.key(), |run| {
         needs_earlier_logs && run.container == container
     });
-    Ok(prepend_earlier_runs(origin.answer(AnswerStatus::Result, &text), &runs))
+    Ok(prepend_earlier_runs(source.answer(AnswerStatus::Result, &text), &runs))
 }
 
 /// Returns the log of a container, preceded by its log from before the last restart, if any.
 async fn container_log(target: &dyn Target, container: &ContainerRef) -> StepResult<String> {
-    let previous = match target.logs(container, true).await {
+    let is_of_previous_run = true;
+    let previous = match target.logs(container, is_of_previous_run).await {
         Err(TargetError::Missing(_)) => Vec::new(),
         result => result?,
     };
-    let current = target.logs(container, false).await?;
+    let is_of_previous_run = false;
+    let current = target.logs(container, is_of_previous_run).await?;
     Ok(String::from_utf8_lossy(&[previous, current].concat()).into_owned())
 }

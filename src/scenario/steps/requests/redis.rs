@@ -1,9 +1,12 @@
-//! Sends a Redis command: finds its receivers, chooses the connection, and turns the reply or the
-//! error into an answer.
+//! Sends the Redis command of a step: finds its receivers, chooses the connection, and turns the
+//! reply or the error into an answer that later steps can check.
 //!
-//! A step's [`RedisRequest`] becomes one [`RedisCall`] for each receiver and key. A call normally
-//! opens a new connection. `WAIT` counts only the writes of its own connection, so the connection
-//! of a write stays open if a later step sends `WAIT`.
+//! The step names an *addressee*, such as `each replica`. The *receivers* are the servers that the
+//! addressee stands for. A step's [`RedisRequest`] becomes one [`RedisCall`] for each receiver and
+//! key.
+//!
+//! A call normally opens a new connection. But `WAIT` counts only the writes of its own connection,
+//! so the connection of a write stays open if a later step sends `WAIT`.
 
 use super::{
     addressee::{Receivers, receivers, service_endpoint},
@@ -35,11 +38,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The timeouts of a command to a Service while a lasting fault is in effect.
+/// The timeouts of a command to a Service while an injected fault has not been healed yet.
 const LIMITS_DURING_FAULT: Limits = Limits { connect_ms: 5000, answer_ms: 5000 };
-/// With a password and no user, these commands only test whether the login works.
+/// If a step sends one of these commands with a password and no user, it only tests whether the
+/// login works. Spaces separate the names, as [`StepCommand::is`] expects.
 const PROBES: &str = "DBSIZE ECHO EXISTS GET INFO";
-/// These commands may write, although `COMMAND INFO` does not say so.
+/// The commands that run a script. They may write, although `COMMAND INFO` does not say so.
 const SCRIPTS: &str = "EVAL EVALSHA FCALL";
 
 /// A Redis command as a step writes it, with its addressee and login.
@@ -48,7 +52,8 @@ pub(super) struct RedisRequest {
     pub(super) command: StepCommand,
     pub(super) to: Addressee,
     login: LoginOverride,
-    /// The step expects an error, so the command does not follow `rename-command`.
+    /// Whether the step expects an error. The command is then sent under its usual name, even if
+    /// `rename-command` has given it another one.
     pub(super) expects_refusal: bool,
 }
 
@@ -68,16 +73,19 @@ pub(super) struct RedisCall {
     connection: ConnectionUse,
     /// Whether the call follows `MOVED`, as a cluster client does.
     follows_redirects: bool,
-    /// Whether the step is about the login or the connection, and not about the command.
+    /// Whether the step tests the login or the connection, and not the command itself.
     is_probe: bool,
 }
 
 /// A Redis, a Sentinel or a Service that gets a command.
 #[derive(Clone)]
 pub(super) struct Receiver {
+    /// Its name in messages.
     title: String,
+    /// The location in the manifests that a failure points to.
     place: Place,
     pub(super) endpoint: Endpoint,
+    /// The timeouts for the connection and for the reply.
     pub(super) limits: Limits,
 }
 
@@ -115,21 +123,24 @@ struct WriteSeries {
 struct LastWrite(Option<WriteSeries>);
 
 impl RedisRequest {
-    /// Parses a command line. `check` is the next step, if that checks the answers.
+    /// Parses a command line. `check` is the next step of the scenario, if that step checks the
+    /// answers.
     pub(super) fn new(
         line: &str,
-        to: Addressee,
+        addressee: Addressee,
         login: LoginOverride,
         check: Option<&StepCheck>,
     ) -> StepResult<Self> {
         let command: StepCommand = line.parse().map_err(Failure::broken)?;
-        let expects_error = check.is_some_and(|check| {
+        // A check that only sets an upper limit on the number of errors does not expect any.
+        let expects_refusal = check.is_some_and(|check| {
             matches!(check.comparison, CheckComparison::Error(_)) && !check.forbids_a_status()
         });
-        Ok(Self { command, to, login, expects_refusal: expects_error })
+        Ok(Self { command, to: addressee, login, expects_refusal })
     }
 
-    /// Fails for a command whose effect no later step could see.
+    /// Fails for a command whose effect ends with its connection, because no later step could see
+    /// that effect.
     pub(super) fn require_lasting_effect(&self) -> StepResult {
         if self.command.scope() == Some(CommandScope::Connection) {
             Err(Failure::broken(self.command.connection_state_error()))
@@ -153,7 +164,7 @@ impl RedisRequest {
 
         let is_wait =
             self.command.scope() == Some(CommandScope::LastWrite) && !self.expects_refusal;
-        let ReceiverSet { running, missing } = if is_wait {
+        let ReceiverSet { running, missing: missing_message } = if is_wait {
             ReceiverSet { running: self.receivers_of_last_write(world, repetition)?, missing: None }
         } else {
             self.find_receivers(world, key_pattern.is_some(), timeout).await?
@@ -187,9 +198,10 @@ impl RedisRequest {
                 });
             }
         }
-        Ok(RedisCalls { calls, missing })
+        Ok(RedisCalls { calls, missing: missing_message })
     }
 
+    /// Whether the step tests the login or the connection, and not the command itself.
     fn is_probe(&self) -> bool {
         match &self.login {
             LoginOverride::As { password: None, .. } => true,
@@ -219,6 +231,7 @@ impl RedisRequest {
         }
     }
 
+    /// Looks up the Service or the running servers that the addressee stands for.
     async fn find_receivers(
         &self,
         world: &mut World,
@@ -235,14 +248,15 @@ impl RedisRequest {
             return Ok(ReceiverSet { running: vec![receiver], missing: None });
         }
 
-        let Receivers { all: instances, missing } = receivers(world, &self.to, timeout).await?;
+        let Receivers { all: instances, missing: missing_message } =
+            receivers(world, &self.to, timeout).await?;
         let mut running: Vec<Receiver> =
             instances.into_iter().map(|instance| self.instance_receiver(instance)).collect();
         let needs_one_master = self.to == Addressee::Master
             && !is_for_each_key
             && self.command.scope() != Some(CommandScope::Server);
         if !needs_one_master || running.is_empty() {
-            return Ok(ReceiverSet { running, missing });
+            return Ok(ReceiverSet { running, missing: missing_message });
         }
 
         // Only the first master gets the command.
@@ -259,10 +273,13 @@ impl RedisRequest {
                 }
             }
         }
-        // A key of a shard without a master gets an error of its own.
+        // Missing masters need no message here: if the key's shard has no master, the command
+        // itself gets an error.
         Ok(ReceiverSet { running, missing: None })
     }
 
+    /// Returns the receiver for a Redis or a Sentinel. If the server answered the last poll, it
+    /// gets long timeouts.
     fn instance_receiver(&self, instance: ServerInstance) -> Receiver {
         // In `CONFIG GET name` and `CONFIG SET name …`, the third word names the setting.
         let setting_position = if self.command.is("CONFIG") { 2 } else { 0 };
@@ -276,8 +293,9 @@ impl RedisRequest {
         }
     }
 
-    /// Whether another shard could answer differently. A command with a key is redirected to its
-    /// shard, and `COMMAND GETKEYS` shows whether it has one.
+    /// Whether another shard could answer differently. That is not so for a command with a key,
+    /// which is redirected to the key's shard. `COMMAND GETKEYS` shows whether the command has a
+    /// key.
     async fn differs_between_shards(
         &self,
         client: &Client,
@@ -301,8 +319,9 @@ impl RedisRequest {
         Ok(has_no_key)
     }
 
-    /// A write that a later `WAIT` needs keeps its connection, and becomes the last write. Any
-    /// other command gets a new connection.
+    /// Chooses the connection for a command other than `WAIT`. If the command may write and a later
+    /// step sends `WAIT`, its connection stays open and the write is recorded. Any other command
+    /// gets a new connection.
     async fn choose_connection(
         &self,
         world: &mut World,
@@ -335,8 +354,8 @@ impl RedisRequest {
             traffic::Answer::Value(entries) => entries.to_json()[0][2].as_array().cloned(),
             _ => None,
         };
-        // Without flags it may be a write: `COMMAND` is refused, or only the subcommands have
-        // flags.
+        // There are no flags if Redis refuses `COMMAND`, or if only the subcommands have flags. The
+        // command may then be a write.
         let flags_allow_write =
             flags.is_none_or(|flags| flags.is_empty() || flags.contains(&"write".into()));
         Ok(self.command.is(SCRIPTS) || (flags_allow_write && !self.command.is_report()))
@@ -378,8 +397,8 @@ impl RedisRequest {
 }
 
 impl WriteSeries {
-    /// A `WAIT` ends a series of writes, and so does a fault, after which another Redis may be
-    /// master.
+    /// Whether a step since the last write has ended the series. A `WAIT` ends it. So does a fault,
+    /// because another Redis may be master afterwards.
     fn has_ended(&self, world: &World) -> bool {
         let earlier_steps = world.stage.case.scenario.steps.iter().take(world.step);
         let mut steps_since = earlier_steps.skip(self.last_step);
@@ -387,8 +406,8 @@ impl WriteSeries {
     }
 }
 
-/// Ends the series of writes. Any other request may write on a connection of its own, which a
-/// `WAIT` would not count.
+/// Ends the series of writes. Call it for a request that may write on a connection of its own,
+/// because a `WAIT` would not count that write.
 pub(super) fn forget_last_write(world: &mut World) {
     world.state.get_mut::<LastWrite>().0 = None;
 }
@@ -422,8 +441,9 @@ fn sends_wait(step: &gherkin::Step) -> bool {
         .is_ok_and(|command| command.scope() == Some(CommandScope::LastWrite))
 }
 
-/// Returns the keys of one Redis that match the pattern. Keys beyond the limit, and keys whose
-/// names are not UTF-8, are recorded as not asked.
+/// Returns the keys of one Redis that match the pattern. The scan stops once it has
+/// [`MAX_REQUESTS`] keys, and it skips keys whose names are not UTF-8. The report lists both kinds
+/// of keys as not checked.
 async fn scan_keys(
     world: &mut World,
     receiver: &Receiver,
@@ -470,6 +490,7 @@ async fn scan_keys(
 }
 
 impl RedisCall {
+    /// Describes the command and its receiver, for the answers that this call produces.
     pub(super) fn origin(&self) -> AnswerSource {
         AnswerSource {
             title: self.receiver.title.clone(),
@@ -478,22 +499,25 @@ impl RedisCall {
         }
     }
 
-    /// Sends the command once on each of several connections. They are all open before the first
-    /// command is sent, and until the last answer has come.
+    /// Sends the command once on each of several connections. All connections are opened before the
+    /// first command is sent, and stay open until the last answer has come.
     pub(super) async fn send(&self, connections: usize) -> StepResult<Vec<RequestAnswer>> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let outcomes = self.send_to(&self.receiver, connections).await?;
         let redirects = outcomes.into_iter().map(|outcome| self.follow_redirect(outcome));
         let outcomes = try_join_all(redirects).await?;
-        let took = began.elapsed();
+        let duration = started_at.elapsed();
 
         let mut answers = Vec::new();
         for outcome in outcomes {
-            answers.push(RequestAnswer { took, ..self.answer_from(outcome, connections)? });
+            answers
+                .push(RequestAnswer { took: duration, ..self.answer_from(outcome, connections)? });
         }
         Ok(answers)
     }
 
+    /// Sends the command to this receiver, and returns an outcome for each connection. If the
+    /// connection stays open for a `WAIT`, the receiver is added to the series of writes.
     async fn send_to(
         &self,
         receiver: &Receiver,
@@ -507,7 +531,7 @@ impl RedisCall {
         };
         // Only a scan that starts at its first page is continued to the end.
         let cursor = if self.command.begins_at_first_page() { self.command.cursor() } else { None };
-        let question = CommandRequest {
+        let request = CommandRequest {
             command: self.command.bytes().iter().cloned().map(Bytes).collect(),
             connections,
             wants_types: self.command.wants_types(),
@@ -515,7 +539,7 @@ impl RedisCall {
             session,
             limits: self.receiver.limits,
         };
-        let outcomes = self.client.ask(&receiver.endpoint, question).await?;
+        let outcomes = self.client.ask(&receiver.endpoint, request).await?;
 
         if let ConnectionUse::KeepForWait(servers) = &self.connection
             && outcomes.iter().any(has_arrived)
@@ -531,9 +555,11 @@ impl RedisCall {
     async fn follow_redirect(&self, outcome: CommandOutcome) -> StepResult<CommandOutcome> {
         if self.follows_redirects
             && let CommandOutcome::Error(error) = &outcome
-            && let Some(owner) = self.redirect_target(error)
+            && let Some(key_owner) = self.redirect_target(error)
         {
-            return Ok(self.send_to(&owner, 1).await?.remove(0));
+            let connections = 1;
+            let mut outcomes = self.send_to(&key_owner, connections).await?;
+            return Ok(outcomes.remove(0));
         }
         Ok(outcome)
     }
@@ -555,38 +581,38 @@ impl RedisCall {
         outcome: CommandOutcome,
         connections: usize,
     ) -> StepResult<RequestAnswer> {
-        let origin = self.origin();
+        let source = self.origin();
         match outcome {
-            CommandOutcome::Reply(tree) => Ok(origin.reply(&self.command, &tree)),
-            CommandOutcome::Unknown(reason) => Ok(origin.answer(AnswerStatus::NoAnswer, &reason)),
+            CommandOutcome::Reply(tree) => Ok(source.reply(&self.command, &tree)),
+            CommandOutcome::Unknown(reason) => Ok(source.answer(AnswerStatus::NoAnswer, &reason)),
             CommandOutcome::SessionEnded => Err(no_write_before(&self.command)),
             CommandOutcome::NotSent(reason) if was_not_sent(&reason) => {
-                Ok(origin.answer(AnswerStatus::NotSent, &reason))
+                Ok(source.answer(AnswerStatus::NotSent, &reason))
             }
-            // This error would pass for the refusal of a wrong password.
+            // As an ordinary error, this one would be mistaken for the refusal of a wrong password.
             CommandOutcome::NotSent(error) if error.contains("without any password configured") => {
-                let failure = Failure::violated(format!("{} asks for no password", origin.title));
-                Err(failure.pointing_to(origin.place))
+                let failure = Failure::violated(format!("{} asks for no password", source.title));
+                Err(failure.pointing_to(source.place))
             }
             CommandOutcome::NotSent(error) | CommandOutcome::Error(error) => {
                 let status = AnswerStatus::Error(self.classify_error(&error, connections));
-                Ok(origin.answer(status, &error))
+                Ok(source.answer(status, &error))
             }
         }
     }
 
-    /// Decides what an error refuses. If the step tests the login or the number of connections,
-    /// their refusal is the refusal of the request.
+    /// Decides at which stage the request failed. If the step tests the login or the number of
+    /// connections, a refused login or connection counts as a refusal of the request itself.
     fn classify_error(&self, error: &str, connections: usize) -> ErrorOrigin {
         // An error of Redis begins with its code in capitals.
         let is_from_redis = error.starts_with(char::is_uppercase) || self.command.is(SCRIPTS);
-        let refused = if is_from_redis {
+        let error_origin = if is_from_redis {
             ErrorOrigin::classify(error, Some(&self.command))
         } else {
             ErrorOrigin::Connection
         };
 
-        match refused {
+        match error_origin {
             ErrorOrigin::Login | ErrorOrigin::Connection if self.is_probe => ErrorOrigin::Request,
             ErrorOrigin::Connection if connections > 1 => ErrorOrigin::Request,
             other => other,

@@ -1,8 +1,12 @@
-//! The comparisons `contains` and `matches`.
+//! Evaluates the comparisons `contains` and `matches` of a `Then` step.
 //!
-//! A search that finds nothing is a plain "no" only if it could have found something. Otherwise a
-//! check such as `does not contain` would pass on an empty answer or a mistyped text, so the result
-//! carries a reason and a remedy instead.
+//! A search that finds nothing is a plain [`Truth::No`] only if it could have found something.
+//! Otherwise a check such as `does not contain` would pass on an empty answer or a mistyped text.
+//! In such a case the result is *vacuous* (false, but it could hardly have been true) or *unknown*
+//! (it cannot be decided). Both results carry a reason and a remedy for the user.
+//!
+//! Throughout the file, `wanted` is the text that the step looks for, and `actual` is the part of
+//! the answer that the step has selected.
 
 use super::{
     answer::{AnswerKind, AnswerStatus, RequestAnswer},
@@ -15,13 +19,15 @@ use super::{
 use crate::{base::glob::Glob, scenario::steps::words::StepCommand};
 
 /// Whether the selected value contains the wanted text.
-pub(super) fn contains(wanted: &str, seen: &SelectedValue, answer: &RequestAnswer) -> Truth {
-    let value = &seen.value;
+pub(super) fn contains(wanted: &str, actual: &SelectedValue, answer: &RequestAnswer) -> Truth {
+    let value = &actual.value;
     let kind = &answer.origin.kind;
-    let alias = requested_alias(wanted, seen);
+    let alias = requested_alias(wanted, actual);
     let text = alias.unwrap_or(&value.text);
 
     let is_number = matches!(value.shape, Shape::Number) && alias.is_none();
+    // In a number, a search makes sense only for the number itself or for one that does not occur
+    // in it.
     let is_other_number = !text.contains(wanted) && wanted.parse::<f64>().is_ok();
     if is_number && text != wanted && !is_other_number {
         return Truth::unknown("it is a number; write: is, is at least, or is at most");
@@ -29,38 +35,41 @@ pub(super) fn contains(wanted: &str, seen: &SelectedValue, answer: &RequestAnswe
     if matches!(value.shape, Shape::Flag) && wanted.parse::<bool>().is_err() {
         return Truth::unknown("it is a flag; write: is \"true\"");
     }
-    if seen.name == "notify-keyspace-events" && alias.is_none() {
+    if actual.name == "notify-keyspace-events" && alias.is_none() {
         // Each letter is a class of events, and `A` is short for most of them.
         let classes = text.replace('A', "Ag$lshzxetd");
         return Truth::from(wanted.chars().all(|class| classes.contains(class)));
     }
-    if is_commented_out(wanted, seen, answer) {
+    if is_commented_out(wanted, actual, answer) {
         return Truth::unknown(
             "it has this text only in a comment; check the setting of Redis, or write the # too",
         );
     }
 
+    // A hit counts only if it is not a part of something longer, as `10` is in `100`.
     if text.contains(wanted) {
-        return stands_alone(text, wanted, seen, kind);
+        return stands_alone(text, wanted, actual, kind);
     }
-    for outline in outlines(seen, answer, wanted) {
+    for outline in outlines(actual, answer, wanted) {
         if contains_ignoring_syntax(&outline, wanted) {
-            return stands_alone(&without_syntax(&outline), &without_syntax(wanted), seen, kind);
+            return stands_alone(&without_syntax(&outline), &without_syntax(wanted), actual, kind);
         }
     }
-    judge_failed_search(wanted, seen, answer)
+    judge_failed_search(wanted, actual, answer)
 }
 
-/// Returns the value's alias if the step asks for it. The name of a setting, and the base64 of a
-/// Secret, are searched only then.
-fn requested_alias<'s>(wanted: &str, seen: &'s SelectedValue) -> Option<&'s str> {
-    let alias = seen.value.alias.as_deref()?;
-    let includes_name = !seen.name.is_empty() && wanted.contains(&seen.name);
+/// Returns the value's alias if the search should use it instead of the value's text.
+///
+/// An alias is a second spelling, such as a setting with its name in front, or the base64 of a
+/// Secret. It is searched only if `wanted` includes the name or equals the alias.
+fn requested_alias<'s>(wanted: &str, actual: &'s SelectedValue) -> Option<&'s str> {
+    let alias = actual.value.alias.as_deref()?;
+    let includes_name = !actual.name.is_empty() && wanted.contains(&actual.name);
     (includes_name || alias == wanted).then_some(alias)
 }
 
-/// Whether a configuration has the text, but only after a `#`.
-fn is_commented_out(wanted: &str, seen: &SelectedValue, answer: &RequestAnswer) -> bool {
+/// Whether an object or a file has the wanted text, but only in a `#` comment.
+fn is_commented_out(wanted: &str, actual: &SelectedValue, answer: &RequestAnswer) -> bool {
     let may_have_comments =
         matches!(answer.origin.kind, AnswerKind::Object(_) | AnswerKind::File(_))
             && !answer.origin.title.ends_with(".md");
@@ -68,8 +77,8 @@ fn is_commented_out(wanted: &str, seen: &SelectedValue, answer: &RequestAnswer) 
         return false;
     }
 
-    let is_whole_file = matches!(answer.origin.kind, AnswerKind::File(_)) && seen.is_whole;
-    let text = if is_whole_file { seen.value.text.clone() } else { seen.value.outline() };
+    let is_whole_file = matches!(answer.origin.kind, AnswerKind::File(_)) && actual.is_whole;
+    let text = if is_whole_file { actual.value.text.clone() } else { actual.value.outline() };
     let active_lines: Vec<&str> = text.lines().map(without_comment).collect();
     text.contains(wanted) && !active_lines.join("\n").contains(wanted)
 }
@@ -78,17 +87,19 @@ fn without_comment(line: &str) -> &str {
     if line.trim_start().starts_with('#') { "" } else { line.split(" #").next().unwrap_or(line) }
 }
 
-/// Returns the names and values of a structure as texts that can be searched whatever its syntax
-/// is: as it is written, and perhaps with the API server's defaults.
-fn outlines(seen: &SelectedValue, answer: &RequestAnswer, wanted: &str) -> Vec<String> {
+/// Returns the *outlines* of a structured value: texts with its names and values, but without the
+/// syntax of YAML or JSON. One shows the value as it is written. For a whole Kubernetes object, a
+/// second one may include the API server's defaults.
+fn outlines(actual: &SelectedValue, answer: &RequestAnswer, wanted: &str) -> Vec<String> {
     let mut texts = Vec::new();
-    if seen.value.has_parts() || seen.value.embedded_json().is_some() {
-        texts.push(seen.value.outline());
+    if actual.value.has_parts() || actual.value.embedded_json().is_some() {
+        texts.push(actual.value.outline());
     }
 
-    // A default counts with its value, as in `type: ClusterIP`. Its name alone is not written.
+    // Defaults are searched only if the step asks for a value, as in `type: ClusterIP`. A search
+    // for a field's name alone must not find a field that the manifests do not write.
     if let AnswerKind::Object(object) = &answer.origin.kind
-        && seen.is_whole
+        && actual.is_whole
     {
         let with_defaults = object::with_defaults(object);
         let is_wanted =
@@ -105,7 +116,7 @@ fn outlines(seen: &SelectedValue, answer: &RequestAnswer, wanted: &str) -> Vec<S
 /// both.
 fn contains_ignoring_syntax(text: &str, wanted: &str) -> bool {
     let words = without_syntax(wanted);
-    // `"errors": []` is more than the name.
+    // Without its syntax, `"errors": []` would be only the name, and would match any value.
     let has_empty_value = ["[]", "{}", "\"\""].iter().any(|empty| wanted.contains(empty));
     if words.is_empty() || has_empty_value {
         return false;
@@ -118,6 +129,7 @@ fn contains_ignoring_syntax(text: &str, wanted: &str) -> bool {
     padded_text.contains(&[start, words.as_str(), end].concat())
 }
 
+/// Whether the character is white space, or punctuation of YAML or JSON.
 fn is_syntax(letter: char) -> bool {
     letter.is_whitespace() || "\"'[]{},".contains(letter)
 }
@@ -135,29 +147,29 @@ fn normalized(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ").replace(": ", ":")
 }
 
-/// Returns a vacuous result if the value lacks the wanted text but may mean it all the same, as an
-/// image without a tag means `latest`.
-pub(super) fn implied(wanted: &str, seen: &SelectedValue, kind: &AnswerKind) -> Option<Truth> {
-    let text = &seen.value.text;
+/// Returns a vacuous result if the value lacks the wanted text but may mean the same. For example,
+/// an image without a tag means `latest`.
+pub(super) fn implied(wanted: &str, actual: &SelectedValue, kind: &AnswerKind) -> Option<Truth> {
+    let text = &actual.value.text;
 
-    let binds_all =
+    let binds_all_addresses =
         text.is_empty() || text.split(' ').any(|address| ["*", "0.0.0.0"].contains(&address));
-    if seen.name == "bind" && wanted == "0.0.0.0" && binds_all {
+    if actual.name == "bind" && wanted == "0.0.0.0" && binds_all_addresses {
         return Some(Truth::vacuous(
             "Redis listens on every address; name the address that it should have",
         ));
     }
 
     let has_tag = text.rsplit('/').next().is_some_and(|name| name.contains(':'));
-    if seen.name == "image" && wanted.ends_with("latest") && !has_tag {
+    if actual.name == "image" && wanted.ends_with("latest") && !has_tag {
         return Some(Truth::vacuous(
             "an image without a tag has the tag latest; write: matches \"*:*\"",
         ));
     }
 
-    let may_run_all =
+    let allows_all_commands =
         kind.is_command("ACL|GETUSER") && text.contains("+@all") && !text.contains(" -");
-    if may_run_all && (wanted.starts_with(['+', '@']) || StepCommand::is_name(wanted)) {
+    if allows_all_commands && (wanted.starts_with(['+', '@']) || StepCommand::is_name(wanted)) {
         return Some(Truth::vacuous("+@all allows every command; send ACL DRYRUN"));
     }
     None
@@ -165,11 +177,13 @@ pub(super) fn implied(wanted: &str, seen: &SelectedValue, kind: &AnswerKind) -> 
 
 /// Decides whether a search that found nothing is a plain "no", or more likely a mistake in the
 /// step.
-fn judge_failed_search(wanted: &str, seen: &SelectedValue, answer: &RequestAnswer) -> Truth {
-    let text = &seen.value.text;
+fn judge_failed_search(wanted: &str, actual: &SelectedValue, answer: &RequestAnswer) -> Truth {
+    let text = &actual.value.text;
     let kind = &answer.origin.kind;
-    if let Some(doubt) = nothing_to_search(seen, answer).or_else(|| implied(wanted, seen, kind)) {
-        return doubt;
+    if let Some(vacuous_result) =
+        nothing_to_search(actual, answer).or_else(|| implied(wanted, actual, kind))
+    {
+        return vacuous_result;
     }
     if answer.standard_error.contains(wanted) {
         return Truth::unknown(
@@ -191,11 +205,11 @@ fn judge_failed_search(wanted: &str, seen: &SelectedValue, answer: &RequestAnswe
         return Truth::unknown("contains has no wildcards; leave out the *, or write: matches");
     }
 
-    let name = wanted.split(':').next().unwrap_or(wanted);
-    let names_a_field = wanted.contains([':', '_']) || lines::section_of(name).is_some();
-    let is_whole_info = seen.is_whole && kind.is_command("INFO");
-    if is_whole_info && names_a_field && !text.lines().any(|line| line.starts_with(name)) {
-        return lines::presence_in_info(text, name);
+    let field_name = wanted.split(':').next().unwrap_or(wanted);
+    let names_a_field = wanted.contains([':', '_']) || lines::section_of(field_name).is_some();
+    let is_whole_info = actual.is_whole && kind.is_command("INFO");
+    if is_whole_info && names_a_field && !text.lines().any(|line| line.starts_with(field_name)) {
+        return lines::presence_in_info(text, field_name);
     }
 
     let role = wanted.trim_start_matches("role:");
@@ -207,8 +221,8 @@ fn judge_failed_search(wanted: &str, seen: &SelectedValue, answer: &RequestAnswe
 
 /// Returns a vacuous result if there was nothing to search. An empty list of keys, an empty setting
 /// and an empty output are real answers.
-fn nothing_to_search(seen: &SelectedValue, answer: &RequestAnswer) -> Option<Truth> {
-    if !seen.is_whole || !answer.value.text.is_empty() {
+fn nothing_to_search(actual: &SelectedValue, answer: &RequestAnswer) -> Option<Truth> {
+    if !actual.is_whole || !answer.value.text.is_empty() {
         return None;
     }
 
@@ -229,25 +243,26 @@ fn nothing_to_search(seen: &SelectedValue, answer: &RequestAnswer) -> Option<Tru
 
 /// Whether the selected value, or each item of a list, matches a pattern in which only `*` is
 /// special.
-pub(super) fn matches(pattern: &str, seen: &SelectedValue, answer: &RequestAnswer) -> Truth {
+pub(super) fn matches(pattern: &str, actual: &SelectedValue, answer: &RequestAnswer) -> Truth {
     let glob = Glob::stars(pattern);
-    let truth = match_value(&glob, &seen.value, answer);
+    let truth = match_value(&glob, &actual.value, answer);
     if truth != Truth::No {
         return truth;
     }
 
-    if looks_like_regex(pattern) || needs_other_wildcards(pattern, &glob, &seen.value) {
+    if looks_like_regex(pattern) || needs_other_wildcards(pattern, &glob, &actual.value) {
         return Truth::unknown("only * is special in a pattern; write it like \"page:*\"");
     }
-    nothing_to_search(seen, answer).unwrap_or(Truth::No)
+    nothing_to_search(actual, answer).unwrap_or(Truth::No)
 }
 
+/// Matches the pattern against each item of a list or a set, or else against the value's text.
 fn match_value(glob: &Glob, value: &TypedValue, answer: &RequestAnswer) -> Truth {
-    let fits =
+    let item_matches =
         |item: &TypedValue| !matches!(item.shape, Shape::Nothing) && glob.matches(&item.text);
     match &value.shape {
         Shape::List(items) | Shape::Set(items) => {
-            Truth::combine_all(items.iter().map(fits).map(Truth::from))
+            Truth::combine_all(items.iter().map(item_matches).map(Truth::from))
         }
         Shape::Map(_) if answer.reply.is_some() => {
             Truth::unknown("it is a map; compare a field of it, or send HKEYS or HVALS")

@@ -1,7 +1,9 @@
-//! Sends a request of any kind to its addressees, as often as its step says.
+//! Sends a request of any kind, as often as its step says, and collects the answers.
 //!
-//! A [`StepRequest`] is first resolved into one [`Leg`] for each receiver. Each leg is then sent,
-//! and sent again until it gets a connection or the time is up.
+//! The step names an *addressee*, such as `each replica`, which may stand for several receivers. A
+//! [`StepRequest`] is first resolved into one *leg* for each receiver: a [`Leg`] is the part of the
+//! request that goes to that receiver. Each leg is then sent, and sent again until it gets a
+//! connection or the time is up.
 
 use super::{
     addressee::{Receivers, receivers},
@@ -64,10 +66,12 @@ pub(super) enum RequestAction {
     /// A call whose receiver is already known, with the workloads that must run for it.
     Fixed(Box<Leg>, Vec<ObjectKey>),
     Redis(RedisRequest),
+    /// A script to run in the containers that the addressee stands for.
     Shell {
         script: String,
         to: Addressee,
     },
+    /// Reads a setting, a log, an object or a file for this check. Nothing is sent.
     Reading {
         reading: Reading,
         check: Box<StepCheck>,
@@ -77,6 +81,7 @@ pub(super) enum RequestAction {
 /// A request to one receiver.
 #[derive(Clone)]
 pub(super) struct Leg {
+    /// Describes the request and its receiver, and builds the answers.
     pub(super) origin: AnswerSource,
     pub(super) call: RequestCall,
 }
@@ -111,11 +116,11 @@ struct ResolvedRequest {
 
 impl RequestAction {
     pub(super) fn fixed(
-        origin: AnswerSource,
+        source: AnswerSource,
         call: RequestCall,
         workloads: Vec<ObjectKey>,
     ) -> Self {
-        Self::Fixed(Box::new(Leg { origin, call }), workloads)
+        Self::Fixed(Box::new(Leg { origin: source, call }), workloads)
     }
 }
 
@@ -143,6 +148,7 @@ impl StepRequest {
             }
         };
 
+        // A script on this machine reaches the deployment through forwarded ports.
         if legs.iter().any(|leg| matches!(leg.call, RequestCall::Local(_))) {
             Box::pin(ports::poll_and_update_routes(world)).await?;
         }
@@ -155,6 +161,7 @@ impl StepRequest {
         self.watch_effect(world, &legs).await;
         self.record_receivers(world, &workloads);
 
+        // While the legs are sent, Redis is polled if it may still be recovering from a fault.
         let poller = watch::RedisPoller::until_recovery(world);
         let sending = poller.during(Box::pin(self.send_rounds(&legs, target.as_ref(), timeout)));
         let mut answers = if workloads.is_empty() {
@@ -163,9 +170,11 @@ impl StepRequest {
             world.stage.await_unless_start_fails(&workloads, sending).await?
         };
 
+        // Record the reasons why these answers may prove less than they seem to.
         keys::mark_empty_answers(world, &mut answers);
         cookies::qualify_pass(world);
         stand_in::record(world, &answers, None);
+
         // A key may expire between the scan and its command.
         if matches!(self.repetition, Repetition::EachKey(_)) {
             answers.retain(|answer| !says_no_such_key(answer));
@@ -177,8 +186,9 @@ impl StepRequest {
         Ok(answers)
     }
 
-    /// Starts to watch Redis, because any command or program may turn out to be a fault. A check
-    /// that repeats the request begins no new fault.
+    /// Starts to watch Redis, because any command or program may turn out to be a fault, as
+    /// `SHUTDOWN` is. Does nothing for a request to an application, or for a check that repeats an
+    /// earlier request.
     async fn watch_effect(&self, world: &mut World, legs: &[Leg]) {
         let Some(step) = world.stage.case.scenario.steps.get(world.step) else {
             return;
@@ -191,11 +201,13 @@ impl StepRequest {
         }
         let step_text = world.evidence().redactor().text(&step.value);
 
-        let has_polled = match &self.action {
+        // Looking up the receivers of a Redis command polls Redis, unless the receiver is a
+        // Service.
+        let was_redis_just_polled = match &self.action {
             RequestAction::Redis(request) => !matches!(request.to, Addressee::Service(_)),
             _ => false,
         };
-        if !has_polled {
+        if !was_redis_just_polled {
             watch::poll_redis(world).await;
         }
         watch::watch_redis(world, &step_text);
@@ -212,13 +224,16 @@ impl StepRequest {
             && let Some(run) = &world.engine.run
             && may_read_data_of_replicas(request)
         {
-            let is_recovering = world.fault.has_hit_redis_since(0) && !run.has_lasting_fault();
+            let first_step = 0;
+            let is_recovering =
+                world.fault.has_hit_redis_since(first_step) && !run.has_lasting_fault();
             world.fault.has_read_stale_replica =
                 is_recovering && run.view().replicas().any(|(_, replica)| !replica.link_up);
         }
     }
 
-    /// If the request, which has succeeded, has emptied a database, records that.
+    /// Records the loss of data if the request has emptied one database or all. Call it only for a
+    /// request that has succeeded.
     async fn record_deletion(&self, world: &mut World, legs: &[Leg]) -> StepResult {
         let Some(Leg { call: RequestCall::Redis(call), .. }) = legs.first() else {
             return Ok(());
@@ -228,7 +243,8 @@ impl StepRequest {
         let deletes_each_key = is_for_all_keys && call.command.is("DEL UNLINK");
 
         if call.command.is("FLUSHALL") {
-            data::record_flush(world, None);
+            let all_databases = None;
+            data::record_flush(world, all_databases);
         } else if call.command.is("FLUSHDB") || deletes_each_key {
             data::record_flush(world, Some(call.receiver.endpoint.db));
         } else {
@@ -260,16 +276,16 @@ impl StepRequest {
             )));
         }
 
-        let began = Instant::now();
+        let started_at = Instant::now();
         let mut answers = Vec::new();
         for round in 0..rounds {
             for leg in legs {
                 require_no_series_of_timeouts(&answers)?;
 
                 let may_wait = round == 0 && !matches!(leg.call, RequestCall::Missing(_));
-                let deadline = if may_wait { began + timeout } else { began };
-                // Connections to Redis must be open together. Any other request waits for its own
-                // connection.
+                let deadline = if may_wait { started_at + timeout } else { started_at };
+                // The copies of a Redis command form one batch, because their connections must be
+                // open together. Each copy of any other request waits for its own connection.
                 let (batches, batch_size) = if matches!(leg.call, RequestCall::Redis(_)) {
                     (1, copies)
                 } else {
@@ -297,24 +313,25 @@ fn resolve_redis_calls(redis_calls: RedisCalls) -> ResolvedRequest {
 async fn resolve_script(
     world: &mut World,
     script: &str,
-    to: &Addressee,
+    addressee: &Addressee,
     timeout: Duration,
 ) -> StepResult<ResolvedRequest> {
-    if let Addressee::Workload(name) = to {
-        let set = world.stage.set()?;
-        let (workload, container_name) = names::workload(&set, name)?;
+    if let Addressee::Workload(name) = addressee {
+        let manifests = world.stage.set()?;
+        let (workload, container_name) = names::workload(&manifests, name)?;
         let pods = workloads::running_pods(world, &workload).await?;
         let container = container_in(&pods[0], container_name);
         let leg = Leg::for_script(script, container, workload.object.place.clone());
         return Ok(ResolvedRequest { legs: vec![leg], workloads: vec![workload.object.key()] });
     }
 
-    let Receivers { all: instances, missing } = receivers(world, to, timeout).await?;
+    let Receivers { all: instances, missing: missing_message } =
+        receivers(world, addressee, timeout).await?;
     let mut legs = Vec::new();
     for instance in instances {
         legs.push(Leg::for_script(script, instance.container, instance.server.id.place));
     }
-    legs.extend(missing.map(Leg::for_missing_receivers));
+    legs.extend(missing_message.map(Leg::for_missing_receivers));
     Ok(ResolvedRequest { legs, workloads: Vec::new() })
 }
 
@@ -323,7 +340,7 @@ fn may_read_data_of_replicas(request: &RedisRequest) -> bool {
         && !request.command.is("CONFIG INFO PING ROLE")
 }
 
-/// Whether the answer is a special value that means a missing key, such as the -2 of `TTL`.
+/// Whether the answer is a special value that means a missing key, such as the reply -2 to `TTL`.
 fn says_no_such_key(answer: &RequestAnswer) -> bool {
     !answer.value.has_parts()
         && answer.origin.kind.meaning().explain_special(&answer.text) == Some(NO_SUCH_KEY)
@@ -342,7 +359,8 @@ fn require_enough_file_descriptors(answers: &[RequestAnswer]) -> StepResult {
     Ok(())
 }
 
-/// Fails if the last [`MAX_TIMEOUTS`] requests have all timed out.
+/// Fails if the last [`MAX_TIMEOUTS`] requests have all timed out. A request counts as timed out if
+/// it got no answer and took at least a second.
 fn require_no_series_of_timeouts(answers: &[RequestAnswer]) -> StepResult {
     let is_timeout =
         |answer: &&RequestAnswer| answer.status.is_unanswered() && answer.took.as_secs() >= 1;
@@ -359,22 +377,22 @@ fn require_no_series_of_timeouts(answers: &[RequestAnswer]) -> StepResult {
 
 impl Leg {
     fn for_script(script: &str, container: ContainerRef, place: Place) -> Self {
-        let origin = AnswerSource {
+        let source = AnswerSource {
             title: format!("`{script}` in {container}"),
             place: Some(place),
             kind: AnswerKind::Script(script.to_owned()),
         };
-        Self { origin, call: RequestCall::Shell(container, script.to_owned()) }
+        Self { origin: source, call: RequestCall::Shell(container, script.to_owned()) }
     }
 
-    fn for_missing_receivers(description: String) -> Self {
+    fn for_missing_receivers(message: String) -> Self {
         Self {
             origin: AnswerSource {
                 title: "the request".into(),
                 place: None,
                 kind: AnswerKind::Other,
             },
-            call: RequestCall::Missing(description),
+            call: RequestCall::Missing(message),
         }
     }
 
@@ -416,8 +434,8 @@ impl Leg {
 
     /// Makes one attempt to send the request. Only a Redis command has several `copies` here.
     async fn attempt(&self, copies: usize, target: &dyn Target) -> StepResult<Vec<RequestAnswer>> {
-        let began = Instant::now();
-        let origin = &self.origin;
+        let started_at = Instant::now();
+        let source = &self.origin;
 
         let answer = match &self.call {
             RequestCall::Http(client, request, cookies) => {
@@ -425,64 +443,64 @@ impl Leg {
                 match client.http(&outgoing.request).await? {
                     Ok(response) => {
                         cookies.store(outgoing, &response);
-                        body::to_answer(origin, response)
+                        body::to_answer(source, response)
                     }
-                    Err(reason) => answer_for_silence(origin, &reason),
+                    Err(reason) => answer_for_silence(source, &reason),
                 }
             }
             RequestCall::Tool { client, endpoint, name, arguments } => {
                 let result = client.call_tool_at(endpoint, name, arguments.clone()).await?;
-                answer_for_tool(origin, result)
+                answer_for_tool(source, result)
             }
             RequestCall::Shell(container, script) => {
                 let full_script = shell::prelude(script) + script;
                 let output = target.exec(container, &["sh", "-c", &full_script], b"").await?;
-                answer_for_script(origin, &output)?
+                answer_for_script(source, &output)?
             }
             RequestCall::Local(command) => {
                 let (code, output, standard_error) = Box::pin(command.run()).await?;
-                origin.output(code, &output, &standard_error)
+                source.output(code, &output, &standard_error)
             }
             RequestCall::Job(job) => {
                 let (code, log) = Box::pin(job.run(target)).await?;
-                origin.answer(logged_errors::job_status(code, &log), &log)
+                source.answer(logged_errors::job_status(code, &log), &log)
             }
             RequestCall::Redis(call) => return call.send(copies).await,
-            RequestCall::Missing(description) => origin.answer(AnswerStatus::NotSent, description),
+            RequestCall::Missing(message) => source.answer(AnswerStatus::NotSent, message),
         };
 
-        Ok(vec![RequestAnswer { took: began.elapsed(), ..answer }])
+        Ok(vec![RequestAnswer { took: started_at.elapsed(), ..answer }])
     }
 }
 
 /// Returns the answer for a request that got no response. The reason shows whether it was sent.
-fn answer_for_silence(origin: &AnswerSource, reason: &str) -> RequestAnswer {
+fn answer_for_silence(source: &AnswerSource, reason: &str) -> RequestAnswer {
     let status = if was_not_sent(reason) { AnswerStatus::NotSent } else { AnswerStatus::NoAnswer };
-    origin.answer(status, reason)
+    source.answer(status, reason)
 }
 
-fn answer_for_tool(origin: &AnswerSource, result: ToolCallResult) -> RequestAnswer {
+fn answer_for_tool(source: &AnswerSource, result: ToolCallResult) -> RequestAnswer {
     match result {
         ToolCallResult::Done(content) => {
-            origin.answer(AnswerStatus::Result, &TypedValue::from_json(&content).text)
+            source.answer(AnswerStatus::Result, &TypedValue::from_json(&content).text)
         }
         ToolCallResult::Refused(reason) => {
-            origin.answer(AnswerStatus::Error(ErrorOrigin::Request), &reason)
+            source.answer(AnswerStatus::Error(ErrorOrigin::Request), &reason)
         }
-        ToolCallResult::Unreached(reason) => answer_for_silence(origin, &reason),
-        ToolCallResult::Failed(reason) => origin.answer(AnswerStatus::NoAnswer, &reason),
+        ToolCallResult::Unreached(reason) => answer_for_silence(source, &reason),
+        ToolCallResult::Failed(reason) => source.answer(AnswerStatus::NoAnswer, &reason),
     }
 }
 
 /// Fails if the shell could not run the script at all.
-fn answer_for_script(origin: &AnswerSource, output: &ExecOutput) -> StepResult<RequestAnswer> {
+fn answer_for_script(source: &AnswerSource, output: &ExecOutput) -> StepResult<RequestAnswer> {
     let stderr = String::from_utf8_lossy(&output.stderr);
     if CANNOT_RUN_CODES.contains(&output.code) {
         return Err(Failure::broken(format!(
             "{} cannot be run: {}",
-            origin.title,
+            source.title,
             shell::without_reports(&stderr).trim()
         )));
     }
-    Ok(origin.output(output.code, &String::from_utf8_lossy(&output.stdout), &stderr))
+    Ok(source.output(output.code, &String::from_utf8_lossy(&output.stdout), &stderr))
 }

@@ -1,8 +1,9 @@
-//! Finds the errors that a shell command hides: `redis-cli KEYS * | wc -l` counts the lines of
-//! `NOAUTH`, and exits with 0.
+//! Finds the errors that the shell command of a step hides. For example, `redis-cli KEYS * | wc -l`
+//! counts the lines of a `NOAUTH` error, and exits with 0.
 //!
-//! [`prelude`] wraps each call of `redis-cli` in a small shell script, the watcher, which reports
-//! errors on standard error. [`hidden_error`] reads these reports after the command has run.
+//! [`prelude`] wraps each call of `redis-cli` in a small shell script, the *watcher*. For each
+//! problem that it sees, the watcher writes a *report*: a marked line on standard error.
+//! [`hidden_error`] reads these reports after the command has run.
 
 use crate::{base::products::FORKS, scenario::steps::words::StepCommand};
 
@@ -11,13 +12,17 @@ use crate::{base::products::FORKS, scenario::steps::words::StepCommand};
 const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT LOADING \
                            MASTERDOWN MISCONF MOVED NOAUTH NOGROUP NOPERM NOQUORUM NOREPLICAS \
                            NOSCRIPT OOM READONLY TRYAGAIN WRONGPASS WRONGTYPE";
-/// Begins each line that the watcher adds to standard error. An error, an exit code, or nothing for
-/// an empty reply follows.
+/// Begins each report of the watcher. The rest of the line is an error of Redis or an exit code.
+/// For an empty reply, the rest is empty.
 const MARK: &str = "redis-conformance-saw:";
-/// Follows the mark if the container lacks the tools of the watcher.
+/// The report that is written if the container lacks the tools that the watcher needs.
 const UNWATCHED: &str = "unwatched";
-/// The watcher: runs its arguments, and passes on their output and their exit code. It writes its
-/// reports to file descriptor 9. The exit code 141 means a closed pipe, and is not reported.
+/// The script of the watcher. It runs its arguments as a command, and passes on that command's
+/// output and exit code. [`prelude`] fills in the placeholders `MARK` and `CODES`.
+///
+/// `tee` copies the output to `sed`, which reports an empty first line and each line that begins
+/// with an error code. `case` then reports a failed exit, except for the code 141, which means a
+/// closed pipe. All reports go to file descriptor 9.
 const WATCHER: &str = r#"exec 6>&1; code=$({ { { "$@"; echo $? >&7; } | tee /dev/fd/8 | LC_ALL=C sed -n -E -e "1s/^\$/MARK/p" -e "s/^(.error. |error:.|ERROR,.)?((CODES) )/MARK\2/p" >&9; } 8>&1 | cat >&6; } 7>&1); case $code in 0|141) ;; *) echo "MARK$code" >&9 ;; esac; exit $code"#;
 /// With one of these arguments, `redis-cli` runs until `timeout` stops it.
 const ENDLESS: [&str; 8] = [
@@ -32,7 +37,7 @@ const ENDLESS: [&str; 8] = [
 ];
 /// The exit codes of a command that `timeout` has stopped.
 const TIMEOUT_CODES: [i32; 2] = [124, 143];
-/// Programs that start `redis-cli`.
+/// Programs through which a script may start `redis-cli`.
 const LAUNCHERS: [&str; 4] = ["env", "kubectl", "timeout", "xargs"];
 /// Messages on standard error which show that a program could not do its work.
 const FAILURE_MESSAGES: [&str; 6] = [
@@ -57,7 +62,8 @@ const WORDS_OF_ERRORS: [&str; 8] = [
 
 /// Whether the line begins with an error code of Redis.
 pub(super) fn is_error_of_redis(line: &str) -> bool {
-    line.split_once(' ').is_some_and(|(first, _)| ERROR_CODES.split(' ').any(|code| code == first))
+    line.split_once(' ')
+        .is_some_and(|(first_word, _)| ERROR_CODES.split(' ').any(|code| code == first_word))
 }
 
 /// Whether the output of one program goes to another.
@@ -67,7 +73,8 @@ fn has_pipe(script: &str) -> bool {
 
 /// Whether the script may hide an error of `redis-cli`, and the watcher would not disturb it.
 fn needs_watcher(script: &str) -> bool {
-    // A job in the background would keep descriptor 9 open, and `command -v` would print the alias.
+    // A job in the background would keep the watcher's file descriptor open, and `command -v` would
+    // print the alias that calls the watcher.
     let has_background_job =
         script.replace("&&", "").replace(">&", "").replace("&>", "").contains('&');
     let would_be_disturbed = has_background_job || script.contains("command -v");
@@ -80,13 +87,15 @@ fn needs_watcher(script: &str) -> bool {
     has_pipe(script) || discards_output
 }
 
-/// Whether the script calls `redis-cli` without the watcher. An alias does not apply to a path.
+/// Whether the script calls `redis-cli` without the watcher. That includes a call by its path,
+/// because the watcher is put in place by an alias.
 fn escapes_watcher(script: &str) -> bool {
     let is_called_by_path = FORKS.iter().any(|fork| script.contains(&format!("/{fork}-cli ")));
     StepCommand::has_cli(script) && (is_called_by_path || !needs_watcher(script))
 }
 
-/// Whether a pipe or `$(…)` would have given this output for an error too.
+/// Whether the script's pipe or `$(…)` would have given the same output if `redis-cli` had printed
+/// an error.
 fn could_come_from_error(script: &str, output: &str) -> bool {
     let last_command = script.rsplit('|').next().unwrap_or(script);
     let awaits_success = words(last_command).any(|word| ["PONG", "OK", "done"].contains(&word));
@@ -94,8 +103,8 @@ fn could_come_from_error(script: &str, output: &str) -> bool {
         return false;
     }
 
-    let may_count_error = script.contains("wc ") && ["1", "2"].contains(&output.trim());
-    may_count_error || is_empty_or_zero(output)
+    let may_count_error_lines = script.contains("wc ") && ["1", "2"].contains(&output.trim());
+    may_count_error_lines || is_empty_or_zero(output)
 }
 
 fn is_empty_or_zero(output: &str) -> bool {
@@ -110,16 +119,17 @@ pub(super) fn prelude(script: &str) -> String {
     }
 
     let watcher = WATCHER.replace("MARK", MARK).replace("CODES", &ERROR_CODES.replace(' ', "|"));
-    // Aliases, because in dash the name of a function cannot have a hyphen.
+    // Shell functions would not work: in dash, the name of a function cannot have a hyphen.
     let aliases: Vec<String> = programs_to_watch(script)
         .iter()
         .map(|program| format!("{program}='sh -c \"$_watcher\" sh {program}'"))
         .collect();
-    let has_tools =
+    // This shell test succeeds if `tee`, `sed -E` and `cat` work as the watcher needs them to.
+    let tools_test =
         "[ \"$({ echo a | tee /dev/fd/8 8>&1 >/dev/null | sed -E s/a/b/ | cat; } 2>&1)\" = b ]";
     format!(
         "exec 9>&2; _watcher='{watcher}'; shopt -s expand_aliases 2>/dev/null || :; if \
-         {has_tools}; then alias {}; else echo {MARK}{UNWATCHED} >&2; fi\n",
+         {tools_test}; then alias {}; else echo {MARK}{UNWATCHED} >&2; fi\n",
         aliases.join(" ")
     )
 }
@@ -142,11 +152,11 @@ pub(super) fn without_reports(standard_error: &str) -> String {
     standard_error.split_inclusive('\n').filter_map(|line| line.split(MARK).next()).collect()
 }
 
-/// Returns why the output and the exit code of a script cannot be trusted, with the remedy. `None`
-/// if no part of the script has failed unnoticed.
+/// Returns why the output and the exit code of a script cannot be trusted, with the remedy. Returns
+/// `None` if no part of the script has failed unnoticed.
 pub(super) fn hidden_error(
     script: &str,
-    code: i32,
+    script_code: i32,
     output: &str,
     standard_error: &str,
 ) -> Option<String> {
@@ -155,7 +165,7 @@ pub(super) fn hidden_error(
         reports.push(UNWATCHED);
     }
     for report in reports {
-        if let Some(problem) = problem_in_report(report, script, code, output) {
+        if let Some(problem) = problem_in_report(report, script, script_code, output) {
             return Some(format!(
                 "{problem}; correct the command, or write: \"…\" is sent to Redis"
             ));
@@ -184,9 +194,9 @@ fn is_hidden_failure(line: &str, script: &str) -> bool {
     may_be_hidden && FAILURE_MESSAGES.iter().any(|message| line.contains(message))
 }
 
-/// Describes the problem that one report of the watcher shows. `None` if the script does not hide
-/// it.
-fn problem_in_report(report: &str, script: &str, code: i32, output: &str) -> Option<String> {
+/// Describes the problem that one report of the watcher shows. Returns `None` if the script does
+/// not hide that problem.
+fn problem_in_report(report: &str, script: &str, script_code: i32, output: &str) -> Option<String> {
     if report == UNWATCHED {
         return could_come_from_error(script, output).then(|| {
             "the command may hide an error of redis-cli, which cannot be watched here".into()
@@ -198,10 +208,11 @@ fn problem_in_report(report: &str, script: &str, code: i32, output: &str) -> Opt
             .then(|| "redis-cli prints an empty reply as one line, which wc has counted".into());
     }
     if let Ok(cli_code) = report.parse::<i32>() {
-        return hides_exit_code(script, code, cli_code)
+        return hides_exit_code(script, script_code, cli_code)
             .then(|| format!("redis-cli ended with exit code {report}, which the command hides"));
     }
 
+    // Any other report is an error of Redis.
     let is_hidden = !output.contains(report.trim()) && !searches_for(script, report);
     is_hidden.then(|| format!("redis-cli printed `{report}`, which the command hides"))
 }
@@ -217,8 +228,8 @@ fn hides_exit_code(script: &str, script_code: i32, cli_code: i32) -> bool {
         return false;
     }
 
-    let checks_failure =
-        script.contains("$?") || searches_for(script, "could connect connection refused");
+    let words_of_connection_error = "could connect connection refused";
+    let checks_failure = script.contains("$?") || searches_for(script, words_of_connection_error);
     has_pipe(script) && !checks_failure
 }
 

@@ -1,8 +1,13 @@
-//! Recognizes a mistyped name, so that a typo in a step does not pass for an absence.
+//! Recognizes a mistyped name in a step.
+//!
+//! A check that something is absent would pass for any mistyped name. So if a name is not found,
+//! callers ask here whether an existing name looks almost the same.
 
-/// Shorter names must be equal: they are too easily one edit away from another word.
+/// The shortest name in which a typo is recognized. A shorter name is too easily one edit away from
+/// another word.
 const MIN_LENGTH: usize = 4;
-/// The same if the edit replaces a letter, which often makes another word: `card` and `cart`.
+/// The shortest name in which a replaced letter counts as a typo. Replacing a letter often makes
+/// another word, as with `card` and `cart`.
 const MIN_LENGTH_FOR_REPLACED_LETTER: usize = 6;
 
 /// Whether the names differ at most in capitals, dashes, underscores and one typo.
@@ -21,7 +26,9 @@ pub(super) fn is_alike(left: &str, right: &str) -> bool {
 
     let has_replaced_letter = strsim::hamming(&left, &right) == Ok(1);
     let min_length = if has_replaced_letter { MIN_LENGTH_FOR_REPLACED_LETTER } else { MIN_LENGTH };
-    left.len().max(right.len()) >= min_length && strsim::osa_distance(&left, &right) == 1
+    let is_long_enough = left.len().max(right.len()) >= min_length;
+    // One edit inserts, deletes or replaces a letter, or swaps two adjacent letters.
+    is_long_enough && strsim::osa_distance(&left, &right) == 1
 }
 
 /// Whether the names differ in a word of at most two letters: `redis-ro` is not `redis-rw`.

@@ -1,8 +1,15 @@
-//! Records an assumption for each answer that a stand-in cannot give on behalf of its image: one
-//! that depends on the version, the modules or the kernel.
+//! Notes when the answer to a step's request may differ from the one that the real image of Redis
+//! would give, because it depends on the version, the modules or the kernel.
 //!
-//! A stand-in is a program of this machine that runs instead of the image of Redis. The effect of
-//! an assumption says how far the verdict of the scenario still counts.
+//! If the image is not available, a program of this machine runs instead. That program is the
+//! *stand-in*. An [`Assumption`] records such a difference from production, and its effect says how
+//! far the verdict of the scenario still counts:
+//!
+//! * [`VerdictEffect::Decides`]: neither a pass nor a failure counts.
+//! * [`VerdictEffect::Hinders`]: a pass counts, but a failure does not.
+//!
+//! An assumption applies only if the verdict depends on its [`VerdictTopic`], so this file also
+//! marks the topics that the answers concern.
 
 use super::{
     answer::{AnswerKind as RequestKind, RequestAnswer},
@@ -36,28 +43,34 @@ impl ReplacedImage {
     /// Returns `None` unless Redis runs as a stand-in.
     fn find(stage: &ScenarioStage) -> Option<Self> {
         let server = stage.redis().ok()?.role.server;
-        let id = server.id;
-        let set = stage.set().ok()?;
-        let name = set.get(&id.workload)?.str_at(&format!("{}/image", id.pointer))?.to_owned();
+        let container = server.id;
+        let manifests = stage.set().ok()?;
+        let image_name = manifests
+            .get(&container.workload)?
+            .str_at(&format!("{}/image", container.pointer))?
+            .to_owned();
         let applied = stage.applied().ok()?;
-        if !assumed::is_stand_in(stage, applied, &name) {
+        if !assumed::is_stand_in(stage, applied, &image_name) {
             return None;
         }
 
-        let records =
-            applied.assumed.iter().filter(|record| record.kind == AssumptionKind::StandIn);
-        let mut turned_off: Vec<String> = records.map(|record| record.subject.clone()).collect();
-        let is_before_version_7 = id.image.major().is_some_and(|major| major < 7);
-        if is_before_version_7 && server.config.is_on("protected-mode", false) {
+        let stand_in_assumptions =
+            applied.assumed.iter().filter(|assumption| assumption.kind == AssumptionKind::StandIn);
+        // The subject of such an assumption may be a setting that was turned off for the stand-in.
+        let mut turned_off: Vec<String> =
+            stand_in_assumptions.map(|assumption| assumption.subject.clone()).collect();
+        let is_before_version_7 = container.image.major().is_some_and(|major| major < 7);
+        let default_if_unset = false;
+        if is_before_version_7 && server.config.is_on("protected-mode", default_if_unset) {
             turned_off.push("protected-mode".to_owned());
         }
 
         Some(Self {
             turned_off,
-            runs_other_version: applied.other_version(&name).is_some(),
-            may_run_later_version: applied.may_run_later_version(&name),
-            name,
-            image: id.image,
+            runs_other_version: applied.other_version(&image_name).is_some(),
+            may_run_later_version: applied.may_run_later_version(&image_name),
+            name: image_name,
+            image: container.image,
         })
     }
 
@@ -86,9 +99,9 @@ impl ReplacedImage {
 
         if let Some(setting) = answer.origin.kind.setting() {
             if self.image.may_add_setting(&setting) {
-                let is_unknown =
+                let is_unknown_to_stand_in =
                     ["", NIL].contains(&answer.text.as_str()) || answer.status.is_error();
-                return is_unknown
+                return is_unknown_to_stand_in
                     .then(|| self.assumption(VerdictEffect::Decides, &format!("lacks {setting}")));
             }
             if self.turned_off.contains(&setting) && !answer.text.contains("yes") {
@@ -102,6 +115,8 @@ impl ReplacedImage {
         self.assumption_for_command(&command, answer)
     }
 
+    /// Returns an assumption if the image and the stand-in may differ in this command, its options
+    /// or the modules that it lists.
     fn assumption_for_command(
         &self,
         command: &StepCommand,
@@ -121,14 +136,14 @@ impl ReplacedImage {
         None
     }
 
-    /// Returns the assumption for a check of the version. A pass counts only if it is true of each
-    /// version that the tag can stand for.
-    fn assumption_for_version(&self, asked: VersionPrecision) -> Assumption {
+    /// Returns the assumption for a check of the version. A pass counts only if the check would
+    /// also pass for each version that the image's tag can stand for.
+    fn assumption_for_version(&self, precision: VersionPrecision) -> Assumption {
         let tag = self.image.tag.as_deref().unwrap_or_default();
         let numbers_in_tag =
             VersionPrecision::numbers_in(tag.split('-').next().unwrap_or_default());
-        let is_shown_by_tag = !self.runs_other_version && asked.numbers <= numbers_in_tag;
-        let minimum_holds_for_image = asked.is_minimum && !self.may_run_later_version;
+        let is_shown_by_tag = !self.runs_other_version && precision.numbers <= numbers_in_tag;
+        let minimum_holds_for_image = precision.is_minimum && !self.may_run_later_version;
 
         let pass_counts = is_shown_by_tag || minimum_holds_for_image;
         let effect = if pass_counts { VerdictEffect::Hinders } else { VerdictEffect::Decides };
@@ -136,7 +151,7 @@ impl ReplacedImage {
     }
 }
 
-/// Returns the command or subcommand that an error of Redis calls unknown, in capitals.
+/// Returns, in capitals, the name in an `ERR unknown command` or `ERR unknown subcommand` error.
 fn unknown_command_name(text: &str) -> Option<String> {
     let (_, rest) = text
         .split_once("ERR unknown command ")
@@ -145,15 +160,15 @@ fn unknown_command_name(text: &str) -> Option<String> {
 }
 
 /// Records the assumptions on which these answers depend. Call it for the step that gets the
-/// answers, and for each step that checks them.
+/// answers, without a `check`, and again for each step that checks them.
 pub(super) fn record(world: &mut World, answers: &[RequestAnswer], check: Option<&StepCheck>) {
     let answers: Vec<&RequestAnswer> =
         answers.iter().filter(|answer| is_from_server(answer)).collect();
-    let Some(first) = answers.first() else {
+    let Some(first_answer) = answers.first() else {
         return;
     };
 
-    let question = ServerQuestion::new(&first.origin.kind, check);
+    let question = ServerQuestion::new(&first_answer.origin.kind, check);
     if question.is_about_kernel() {
         world.stage.assumed.touch(VerdictTopic::Kernel);
     }
@@ -166,8 +181,8 @@ pub(super) fn record(world: &mut World, answers: &[RequestAnswer], check: Option
     };
     let mut assumptions: Vec<Assumption> =
         answers.iter().filter_map(|answer| image.assumption_for_answer(answer)).collect();
-    if let Some(asked) = question.version(&first.text) {
-        assumptions.push(image.assumption_for_version(asked));
+    if let Some(precision) = question.version(&first_answer.text) {
+        assumptions.push(image.assumption_for_version(precision));
     }
     if !assumptions.is_empty() {
         world.stage.assumed.touch(VerdictTopic::Version);

@@ -1,7 +1,9 @@
-//! Makes the title of a failed check: what was asked, what came back, and what was expected.
+//! Makes the title of a failed check: one line that says what was asked, what came back, and what
+//! was expected.
 //!
-//! [`Failure::titled`] ignores a text that cannot stand as a title, for example one that is too
-//! long. So the functions here offer several titles, the most exact one last.
+//! [`Failure::titled`] keeps the previous title if the new text is unfit, for example because it is
+//! too long or has a file path. So the functions here call it several times, from the most general
+//! title to the most exact one. The last title that fits wins.
 
 use super::{
     answer::{AnswerKind, AnswerStatus, RequestAnswer, excerpt_for_message},
@@ -21,16 +23,17 @@ use crate::{
 /// The maximum number of characters of a quoted value. A longer one would hide the rest of the
 /// title.
 const LONGEST_VALUE: usize = 32;
-/// The kinds of objects whose text a message may quote.
+/// The kinds of objects that hold no secrets, so that a message may quote their text.
 pub(super) const WITHOUT_SECRETS: [&str; 4] =
     ["NetworkPolicy", "PersistentVolumeClaim", "PodDisruptionBudget", "Service"];
 
-/// Gives the failure of a check the most exact title that fits.
+/// Gives the failure of a check the most exact title that fits. `actual` is the value that the
+/// check has compared, or `None` if the answer has no such value.
 pub(super) fn add_for_check(
     mut failure: Failure,
     check: &StepCheck,
     answer: &RequestAnswer,
-    seen: Option<&SelectedValue>,
+    actual: Option<&SelectedValue>,
     redactor: &Redactor,
 ) -> Failure {
     if let AnswerKind::Missing(_) = answer.origin.kind {
@@ -42,10 +45,13 @@ pub(super) fn add_for_check(
         return add_for_status(failure, answer, &describe_expectation(check));
     }
 
-    let actual_value = seen.and_then(|seen| quotable_value(answer, seen, redactor));
+    let quoted_value = actual.and_then(|actual| quotable_value(answer, actual, redactor));
+    let is_present = actual.is_some();
+
+    // Four titles are tried: without and with the value, each with the short and the full name.
     // The value says more than the full name, so the titles with a value come last.
-    for value in [None, actual_value.as_deref()] {
-        let difference = describe_difference(check, seen.is_some(), value);
+    for value in [None, quoted_value.as_deref()] {
+        let difference = describe_difference(check, is_present, value);
         for name in [format!("the {}", short_name(answer)), full_name(answer)] {
             let subject = describe_part(&check.compared_part(), &answer.origin.kind, &name);
             failure = failure.titled(&format!("{subject} {difference}"));
@@ -56,9 +62,10 @@ pub(super) fn add_for_check(
 
 /// Gives a title to the failure of a request that ended in another way than `expected`.
 pub(super) fn add_for_status(failure: Failure, answer: &RequestAnswer, expected: &str) -> Failure {
-    let ending = match answer.status {
+    let outcome = match answer.status {
         AnswerStatus::Http(status) => format!("returns status {status}"),
         AnswerStatus::Exit(code) => format!("exits with {code}"),
+        // The reply is not an error, but says that the command did not achieve its aim.
         AnswerStatus::Result if expected == "a success" => "is declined".to_owned(),
         AnswerStatus::Result => "succeeds".to_owned(),
         AnswerStatus::Error(_) | AnswerStatus::PrintedError(_) => match error_code(answer) {
@@ -70,9 +77,9 @@ pub(super) fn add_for_status(failure: Failure, answer: &RequestAnswer, expected:
 
     let name = full_name(answer);
     failure
-        .titled(&format!("the {} {ending}", short_name(answer)))
-        .titled(&format!("{name} {ending}"))
-        .titled(&format!("{name} {ending}, expected {expected}"))
+        .titled(&format!("the {} {outcome}", short_name(answer)))
+        .titled(&format!("{name} {outcome}"))
+        .titled(&format!("{name} {outcome}, expected {expected}"))
 }
 
 /// Returns the code with which an error of Redis begins, such as `NOAUTH`.
@@ -81,6 +88,8 @@ fn error_code(answer: &RequestAnswer) -> Option<&str> {
     word.chars().all(|letter| letter.is_ascii_uppercase()).then_some(word)
 }
 
+/// Returns the most exact name of the request: a whole Redis command, or else the title of its
+/// answer.
 fn full_name(answer: &RequestAnswer) -> String {
     match &answer.origin.kind {
         AnswerKind::Command(command) => format!("`{command}`"),
@@ -126,26 +135,28 @@ fn field_name(field: &str) -> String {
     if names.is_empty() {
         return format!("item {}", field.trim_start_matches('/').replace('/', "."));
     }
-    names[names.len().saturating_sub(2)..].join(".").replace("~1", "/")
+    let last_two_names = &names[names.len().saturating_sub(2)..];
+    // A JSON pointer writes `~1` for a slash within a name.
+    last_two_names.join(".").replace("~1", "/")
 }
 
 /// Returns the value as a title may quote it, or `None` if it is long or may be a secret.
 fn quotable_value(
     answer: &RequestAnswer,
-    seen: &SelectedValue,
+    actual: &SelectedValue,
     redactor: &Redactor,
 ) -> Option<String> {
     let kind = &answer.origin.kind;
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret")
-        || mentions(&seen.name, ANY);
+        || mentions(&actual.name, ANY);
     let is_harmless_object =
         kind.document().is_some_and(|object| WITHOUT_SECRETS.contains(&object.kind()));
-    let may_contain_secret = seen.value.has_parts() && !is_harmless_object;
+    let may_contain_secret = actual.value.has_parts() && !is_harmless_object;
     if is_secret || may_contain_secret || matches!(kind, AnswerKind::File(_) | AnswerKind::Log) {
         return None;
     }
 
-    let text = excerpt_for_message(&seen.value.text, redactor);
+    let text = excerpt_for_message(&actual.value.text, redactor);
     if text.chars().count() > LONGEST_VALUE {
         return None;
     }
@@ -155,8 +166,9 @@ fn quotable_value(
     Some(text)
 }
 
-/// Returns the second half of a title, such as `is 3, expected at most 2`. `value` is the actual
-/// value, if the title may quote it.
+/// Returns the second half of a title, such as `is 3, expected at most 2`. `is_present` says
+/// whether the answer has the compared part at all. `value` is the actual value, if the title may
+/// quote it.
 fn describe_difference(check: &StepCheck, is_present: bool, value: Option<&str>) -> String {
     match (&check.comparison, value) {
         (CheckComparison::Absent, None) => "exists, expected none".to_owned(),
@@ -167,9 +179,9 @@ fn describe_difference(check: &StepCheck, is_present: bool, value: Option<&str>)
         (CheckComparison::Lacks(text), _) => format!("contains \"{text}\""),
         (CheckComparison::Matches(pattern), _) => format!("does not match \"{pattern}\""),
         (CheckComparison::IsNot(unwanted), _) => format!("is {unwanted}, expected anything else"),
-        (CheckComparison::HasAt(wanted, _), None) => format!("is not {wanted}"),
-        (CheckComparison::HasAt(wanted, _), Some(value)) => {
-            format!("is {value}, expected {wanted}")
+        (CheckComparison::HasAt(expected, _), None) => format!("is not {expected}"),
+        (CheckComparison::HasAt(expected, _), Some(value)) => {
+            format!("is {value}, expected {expected}")
         }
         (_, None) => format!("is not {}", describe_expectation(check)),
         (_, Some(value)) => format!("is {value}, expected {}", describe_expectation(check)),

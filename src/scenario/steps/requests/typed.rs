@@ -1,5 +1,7 @@
-//! The value of an answer with its type. Replies of Redis, JSON and plain output are all converted
-//! to this one form, so that a check can compare them in the same way.
+//! The value of an answer with its type. An *answer* is whatever a step's request brings back.
+//!
+//! Replies of Redis, JSON and plain output are all converted to a [`TypedValue`], so that a `Then`
+//! step can compare them in the same way.
 
 use crate::{
     scenario::steps::words::ReplyLayout,
@@ -25,7 +27,8 @@ pub(super) struct TypedValue {
 pub(super) enum Shape {
     /// Nil in Redis, or null in JSON.
     Nothing,
-    /// `true` or `false`. A flag of Redis is a text or a number whose meaning has choices.
+    /// `true` or `false` in JSON. A yes-or-no value of Redis is a `Text` or a `Number` instead, and
+    /// `ValueMeaning::choices` lists its possible values.
     Flag,
     Number,
     Text,
@@ -86,6 +89,8 @@ impl TypedValue {
             }
         };
 
+        // The entries of a stream may be nested at any depth. Within an entry, names and values
+        // alternate.
         let child_layout = match layout {
             Some(ReplyLayout::Entries) if is_stream_entry(children) => Some(ReplyLayout::Pairs),
             Some(ReplyLayout::Entries) => layout,
@@ -97,6 +102,7 @@ impl TypedValue {
 
         let shape = match (tree, layout) {
             (ReplyTree::Map(_), _) | (_, Some(ReplyLayout::Pairs)) => {
+                // Each pair is a name and its value.
                 let pairs = items.chunks_exact(2);
                 Shape::Map(pairs.map(|pair| (pair[0].text.clone(), pair[1].clone())).collect())
             }
@@ -131,14 +137,14 @@ impl TypedValue {
         fields.iter().find(|(key, _)| key == name).map(|(_, value)| value)
     }
 
-    /// Whether this value, or any value within it, passes the test.
-    pub(super) fn has(&self, test: &dyn Fn(&Self) -> bool) -> bool {
-        if test(self) {
+    /// Whether this value, or any value within it, satisfies the predicate.
+    pub(super) fn has(&self, predicate: &dyn Fn(&Self) -> bool) -> bool {
+        if predicate(self) {
             return true;
         }
         match &self.shape {
-            Shape::List(items) | Shape::Set(items) => items.iter().any(|item| item.has(test)),
-            Shape::Map(fields) => fields.iter().any(|(_, value)| value.has(test)),
+            Shape::List(items) | Shape::Set(items) => items.iter().any(|item| item.has(predicate)),
+            Shape::Map(fields) => fields.iter().any(|(_, value)| value.has(predicate)),
             Shape::Nothing | Shape::Flag | Shape::Number | Shape::Text => false,
         }
     }
@@ -160,8 +166,8 @@ impl TypedValue {
         }
     }
 
-    /// Returns the names and values, a line each, without any syntax but the colon:
-    /// `spec: type: NodePort`.
+    /// Returns the names and values without any syntax but the colon, one line for each innermost
+    /// value. For example, `{"spec": {"type": "NodePort"}}` becomes `spec: type: NodePort`.
     pub(super) fn outline(&self) -> String {
         match &self.shape {
             Shape::List(items) | Shape::Set(items) => {
@@ -209,7 +215,8 @@ fn map_equals(fields: &[(String, TypedValue)], expected: &Map<String, Json>) -> 
     fields.iter().all(|(name, value)| expected.get(name).is_some_and(|json| value.equals(json)))
 }
 
-/// RESP 2 writes a map as a list of names and values in turn.
+/// Whether a map equals a list in which names and values alternate, which is how RESP 2 writes a
+/// map.
 fn map_equals_flat_list(fields: &[(String, TypedValue)], expected: &[Json]) -> bool {
     if expected.is_empty() || fields.len() * 2 != expected.len() {
         return false;

@@ -1,5 +1,7 @@
 //! Adds a caveat to a check of a status in `INFO` that is `ok` only because Redis has never done
-//! the work, such as `rdb_last_bgsave_status` before the first snapshot.
+//! the work. An example is `rdb_last_bgsave_status` before the first snapshot.
+//!
+//! A *caveat* is a limitation that the report shows beside a passed scenario.
 
 use super::{answer::RequestAnswer, question::ServerQuestion};
 use crate::{
@@ -12,6 +14,7 @@ struct StatusField {
     name: &'static str,
     /// The field that is 0 until Redis does the work.
     counter: &'static str,
+    /// Explains a counter of 0 to the user. It follows the word "although".
     meaning_of_zero: &'static str,
 }
 
@@ -39,11 +42,9 @@ pub(super) fn record(world: &mut World, answers: &[RequestAnswer], check: &StepC
         let question = ServerQuestion::new(&answer.origin.kind, Some(check));
         for StatusField { name, counter, meaning_of_zero } in STATUS_FIELDS {
             if question.selects(&[name]) && replies::field(&answer.text, counter) == Some("0") {
-                caveat::add(
-                    world,
-                    format!("although {meaning_of_zero}"),
-                    format!("{name} proves nothing while {counter} is 0"),
-                );
+                let label = format!("although {meaning_of_zero}");
+                let reason = format!("{name} proves nothing while {counter} is 0");
+                caveat::add(world, label, reason);
             }
         }
     }

@@ -1,6 +1,8 @@
-//! Proposes values for a setting or a field that a check may refuse, the most realistic first.
+//! Proposes wrong values for a Redis setting or for a field of an object, the most realistic first.
 //!
-//! `counterexample.rs` runs the check on these candidates to find one that it does refuse.
+//! To show that a `Then` step can fail at all, `counterexample.rs` changes the manifests to a value
+//! that the step rejects. It runs the step's check on the *candidates* from this file to find such
+//! a value.
 
 use crate::scenario::steps::words::{
     AbsenceMarker, CheckComparison, ExpectedValue, ImplicitUnit, SuffixConvention, ValueMeaning,
@@ -10,7 +12,7 @@ use std::{cmp::Ordering, mem::discriminant};
 
 /// An arbitrary text that a check is unlikely to expect.
 const OTHER: &str = "other";
-/// Values that turn on a setting which takes no plain number.
+/// Settings that no plain number turns on, each with a value that does.
 const TURNED_ON: [(&str, &str); 2] = [("save", "3600 1"), ("notify-keyspace-events", "KEA")];
 /// The round numbers that are proposed have at most this many digits.
 const MAX_DIGITS: u32 = 15;
@@ -19,10 +21,11 @@ const MAX_DIGITS: u32 = 15;
 pub(super) fn for_setting(name: &str, comparison: &CheckComparison) -> Vec<String> {
     let meaning = ValueMeaning::for_setting(name);
     let compared = compared_values(comparison);
-    let names_a_choice = compared.iter().any(|value| {
+    // `choices` lists the values of a setting that has only a few, such as `yes no`.
+    let compares_with_choice = compared.iter().any(|value| {
         !value.text.is_empty() && meaning.choices.contains(&value.text.to_lowercase())
     });
-    if names_a_choice {
+    if compares_with_choice {
         return meaning.choices.split(' ').map(str::to_owned).collect();
     }
 
@@ -37,13 +40,15 @@ pub(super) fn for_setting(name: &str, comparison: &CheckComparison) -> Vec<Strin
     }
     candidates.push(OTHER.to_owned());
 
-    // Any other text breaks a range, but Redis refuses it.
+    // A text that is not a number would fail a check of a range too, but Redis would refuse it.
     if matches!(comparison, CheckComparison::Range(..)) {
         candidates.retain(|candidate| candidate.parse::<i64>().is_ok());
     }
     candidates
 }
 
+/// Returns a value that turns the setting on: the one from [`TURNED_ON`], or else a size of 100 MB
+/// or a plain 60.
 fn value_that_turns_on(name: &str, meaning: ValueMeaning) -> &'static str {
     match TURNED_ON.iter().find(|(setting, _)| *setting == name) {
         Some((_, value)) => value,
@@ -61,11 +66,8 @@ pub(super) fn for_field(
 ) -> Vec<Option<Json>> {
     let compared = compared_values(comparison);
     let mut candidates = Vec::new();
-    for number in numbers_around(
-        &compared,
-        ValueMeaning::for_resource(name).unit,
-        SuffixConvention::Kubernetes,
-    ) {
+    let unit = ValueMeaning::for_resource(name).unit;
+    for number in numbers_around(&compared, unit, SuffixConvention::Kubernetes) {
         candidates.extend([json!(number), json!(number.to_string())]);
     }
     for value in &compared {
@@ -106,7 +108,8 @@ fn candidates_from_text(
     {
         candidates.extend(with_appended(current, text));
     }
-    if comparison.positive_form().is_some() {
+    let is_negated = comparison.positive_form().is_some();
+    if is_negated {
         candidates.push(json!(text));
     }
     if let Some(current) = current
@@ -148,11 +151,13 @@ fn compared_values(comparison: &CheckComparison) -> Vec<ExpectedValue> {
     }
 }
 
-/// Returns the nearest round number below and above each amount, without a unit.
+/// Returns the nearest round number below and above each amount. The numbers have no suffix, so
+/// they count in `default_unit`. `suffixes` says whether an amount's suffix is read as in Redis or
+/// as in Kubernetes.
 fn numbers_around(
     amounts: &[ExpectedValue],
-    unit: ImplicitUnit,
-    units: SuffixConvention,
+    default_unit: ImplicitUnit,
+    suffixes: SuffixConvention,
 ) -> Vec<u64> {
     let round_numbers = round_numbers();
     let mut nearest = Vec::new();
@@ -160,7 +165,8 @@ fn numbers_around(
         let mut below = None;
         let mut above = None;
         for &number in &round_numbers {
-            match amount.compare(&number.to_string(), unit, units) {
+            // The ordering is that of the number relative to the amount.
+            match amount.compare(&number.to_string(), default_unit, suffixes) {
                 Ok(Ordering::Less) => below = Some(number),
                 Ok(Ordering::Greater) if above.is_none() => above = Some(number),
                 _ => {}

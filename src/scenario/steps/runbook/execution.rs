@@ -1,8 +1,13 @@
-//! Runs one block of a runbook's shell commands against the deployment of a scenario.
+//! Runs one *block* of a runbook, which is a piece of shell script, against the deployment of a
+//! scenario.
 //!
 //! A block may do anything, so it is treated as a fault: Redis is watched while the block runs.
 //! Afterwards the scenario learns what the calls of `kubectl` and `docker` have applied or stopped.
 //! If the block fails, this file decides whether the runbook is to blame.
+//!
+//! The *target* is the environment in which the deployment runs. An [`Assumption`] records a way in
+//! which the run differs from production. It matters only if the verdict depends on its
+//! [`VerdictTopic`].
 
 use super::restore;
 use crate::{
@@ -34,9 +39,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The longest that one block may take. The timeouts that its own commands name stay below this.
+/// The longest that one block may take. It is longer than the timeouts that the block's own
+/// commands name.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(300);
-/// How many characters of its last line of output the message of a failed block shows.
+/// The message about a failed block quotes at most this many characters of the last line of output.
 const SHOWN_CHARACTERS: usize = 300;
 
 /// Runs a block, which must succeed. Where Sentinels watch the master, the block may cause a
@@ -48,8 +54,10 @@ pub(in crate::scenario::steps) async fn run_block(
     directory: &Path,
     variables: &[(&str, &str)],
 ) -> StepResult {
-    let user_data = world.stage.scope_of_runbooks().set.bound_data_folders();
-    if let Some(folder) = user_data.iter().find(|folder| names_folder(&block.text, folder)) {
+    // A Compose file may bind-mount the data of the user's own Redis. No block may touch it.
+    let user_data_folders = world.stage.scope_of_runbooks().set.bound_data_folders();
+    if let Some(folder) = user_data_folders.iter().find(|folder| names_folder(&block.text, folder))
+    {
         return Err(refuse_user_data(name, folder));
     }
     restore::record_procedure(world, &block.text);
@@ -67,7 +75,7 @@ pub(in crate::scenario::steps) async fn run_block(
 
     let was_redis_stopped = is_redis_stopped(world).await?;
     let files_before = project_files(world);
-    let began = Instant::now();
+    let started_at = Instant::now();
     let running = watch::RedisPoller::new(world).during(Box::pin(running));
     let output = unless_known_fault_returns(world, block, Box::pin(running)).await?;
     slow_snapshots.end(world).await?;
@@ -75,7 +83,7 @@ pub(in crate::scenario::steps) async fn run_block(
     record_changed_files(world, name, &files_before);
     save_transcript(world, name, block, &output);
     let location = failure_location(world, block, &output);
-    require_fair_run(world, name, &output, &location, &user_data)?;
+    require_fair_run(world, name, &output, &location, &user_data_folders)?;
     record_effects(world, &output.calls).await;
     if !output.succeeded() {
         let failure = explain_failure(world, name, &output, location).await?;
@@ -84,13 +92,13 @@ pub(in crate::scenario::steps) async fn run_block(
 
     adopt_applied_folders(&mut world.stage, &output.calls, directory).await?;
     if was_redis_stopped && !is_redis_stopped(world).await? {
-        faults::record_healing_of_redis(world, began);
+        faults::record_healing_of_redis(world, started_at);
     }
     Ok(())
 }
 
-/// Whether a script has a path in this folder of the machine. Other absolute paths, and those after
-/// `SERVICE:`, are a container's.
+/// Whether a script has a path that may lead into this folder of the machine. An absolute path
+/// outside the folder, and a path after `SERVICE:`, are taken for paths in a container.
 fn names_folder(script: &str, folder: &Path) -> bool {
     let script = script.replace(['"', '\''], "");
     let commands = script.lines().filter(|line| !line.trim_start().starts_with('#'));
@@ -112,7 +120,8 @@ fn refuse_user_data(name: &str, folder: &Path) -> Failure {
     ))
 }
 
-/// Records that a fault begins with this script, and starts to watch Redis if it is running.
+/// Records that a fault begins with this script, and starts to watch Redis if it is running. If the
+/// script may take a backup, snapshots are slowed down until the caller ends the returned value.
 async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<SlowSnapshots> {
     if world.engine.run.is_none() {
         if world.stage.applied().is_ok() {
@@ -124,8 +133,11 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<
     world.grounds.block_flushes |= has_word(script, &["flushall", "flushdb"]);
     world.grounds.allows_loss |= may_delete_data(script);
     await_first_sync(world).await?;
-    world.inject_with(None, async |_| Ok(())).await?;
+    // This prepares for a fault as usual, but injects nothing: the block itself is the fault.
+    let similar_event = None;
+    world.inject_with(similar_event, async |_| Ok(())).await?;
     let slow_snapshots = SlowSnapshots::start_if_backup(world, script).await?;
+    // An "operation" is an action whose effect on Redis only polling can show.
     watch::mark_operation(world);
     watch::watch_redis(world, name);
 
@@ -155,8 +167,9 @@ fn has_word(script: &str, candidates: &[&str]) -> bool {
         .any(|word| candidates.iter().any(|candidate| word.eq_ignore_ascii_case(candidate)))
 }
 
-/// Waits, before the first fault, until the master is done with the snapshot for its replicas. It
-/// notices the end of that later than they do, and refuses `BGSAVE` meanwhile.
+/// Waits, before the first fault, until the master has finished the snapshot for its replicas. The
+/// master notices the end of the snapshot later than the replicas do, and refuses `BGSAVE` until
+/// then.
 async fn await_first_sync(world: &mut World) -> StepResult {
     let run = world.steady_run().await?;
     if run.has_faults() || run.view().replicas().next().is_none() {
@@ -167,13 +180,13 @@ async fn await_first_sync(world: &mut World) -> StepResult {
         world.stage.default_timeout(),
         "the snapshot for the replicas",
         "rdb_bgsave_in_progress",
-        |saves| saves == 0,
+        |saves_in_progress| saves_in_progress == 0,
     )
     .await
 }
 
-/// Returns the block with its host names as the target calls them. A namespace may have another
-/// name there, and a certificate must have the real one. The arguments of `kubectl` keep the names
+/// Returns the block with the host names that are valid in the target. A namespace may have another
+/// name there, and a certificate must have the real name. The arguments of `kubectl` keep the names
 /// of the manifests.
 fn with_target_hosts(block: &Block, target: &dyn Target) -> Block {
     let mut renamed = block.clone();
@@ -216,7 +229,8 @@ fn block_environment(world: &World, variables: &[(&str, &str)]) -> BTreeMap<Stri
     environment
 }
 
-/// Whether Redis is stopped, deleted or scaled to zero. A procedure that ends this heals a fault.
+/// Whether Redis is stopped, deleted or scaled to zero. A block that starts such a Redis again
+/// heals a fault.
 async fn is_redis_stopped(world: &mut World) -> StepResult<bool> {
     if world.engine.run.is_none() {
         return Ok(false);
@@ -226,19 +240,21 @@ async fn is_redis_stopped(world: &mut World) -> StepResult<bool> {
     Ok(run.has_stopped_pods() || workload.is_none_or(|workload| workload["spec"]["replicas"] == 0))
 }
 
-/// A file of a Compose project, as it is before a block. The run reads these files only once.
+/// A file of a Compose project, as it is before a block runs. The run reads these files only once,
+/// so a change to them has no effect.
 struct ProjectFile {
     path: PathBuf,
+    /// `None` if the path is not a regular file that can be read.
     content: Option<Vec<u8>>,
-    /// The verdicts that depend on the file.
+    /// Says which verdicts depend on the file: all, or only those about applications.
     topic: VerdictTopic,
 }
 
 /// Reads the Compose files, their env files, and the files that a service mounts.
 fn project_files(world: &World) -> Vec<ProjectFile> {
-    let set = world.stage.scope_of_runbooks().set;
+    let manifests = world.stage.scope_of_runbooks().set;
     let services: Vec<&Object> =
-        set.objects.iter().filter(|object| object.is_of_compose()).collect();
+        manifests.objects.iter().filter(|object| object.is_of_compose()).collect();
     if services.is_empty() {
         return Vec::new();
     }
@@ -248,13 +264,14 @@ fn project_files(world: &World) -> Vec<ProjectFile> {
         files_for_redis.insert(service.place.file.to_path_buf());
         files_for_redis.insert(service.place.file.with_file_name(".env"));
     }
-    let set_for_redis = set.relevant(&Roles::of(&set)).set;
-    for object in set_for_redis.objects.iter().chain(services) {
+    let manifests_for_redis = manifests.relevant(&Roles::of(&manifests)).set;
+    for object in manifests_for_redis.objects.iter().chain(services) {
         files_for_redis.extend(object.places.values().map(|place| place.file.to_path_buf()));
     }
-    let places = set.objects.iter().flat_map(|object| object.places.values());
+    let places = manifests.objects.iter().flat_map(|object| object.places.values());
     let all_files: BTreeSet<PathBuf> = places.map(|place| place.file.to_path_buf()).collect();
 
+    // A run that tests an untrusted change may not read every path.
     let trust = world.stage.trust();
     let mut files = Vec::new();
     for file in all_files.union(&files_for_redis).filter(|file| trust.admits_path(file)) {
@@ -274,8 +291,11 @@ fn read_regular_file(path: &Path) -> Option<Vec<u8>> {
     if path.is_file() { std::fs::read(path).ok() } else { None }
 }
 
-/// Awaits a running block. A block may apply the user's own files, and so bring back a fault that
-/// the run has repaired or left out. The block then ends with that fault as its cause.
+/// Awaits a running block, but fails early if the block brings back a known fault of the manifests.
+///
+/// If the manifests cannot start, the run goes on with a repaired copy, or without a crashing
+/// exporter. A block that applies the user's own files undoes that. The failure then has the
+/// original fault as its cause.
 async fn unless_known_fault_returns<T>(
     world: &mut World,
     block: &Block,
@@ -284,7 +304,8 @@ async fn unless_known_fault_returns<T>(
     let stage = &mut world.stage;
     let has_known_fault = !stage.case.subject.starts.repaired_faults().is_empty()
         || !stage.left_out_exporters().is_empty();
-    // Other procedures may let Redis crash for a while.
+    // A block that applies no files may let Redis crash for a while. A mutant is a deliberate
+    // mistake that the run has put into the manifests.
     let applies_files = block.text.split_whitespace().any(|word| word == "apply");
     if !applies_files || stage.case.mutant.is_some() {
         return running.await;
@@ -295,13 +316,14 @@ async fn unless_known_fault_returns<T>(
     {
         let result = stage.await_unless_start_fails(&[redis.workload], running).await;
         return result.map_err(|failure| {
-            let starts = &stage.case.subject.starts;
-            let faults = failure.cause().map(|crash| starts.repaired_faults_causing(crash));
+            let start_history = &stage.case.subject.starts;
+            let faults = failure.cause().map(|crash| start_history.repaired_faults_causing(crash));
             failure.with_findings(faults.unwrap_or_default())
         });
     }
 
-    // A fault may also become known while the block runs.
+    // Another scenario may find and repair a fault while the block runs. This scenario then ends,
+    // and runs again on the repaired copy.
     let subject = Arc::clone(&stage.case.subject);
     tokio::select! {
         result = running => result,
@@ -316,6 +338,7 @@ fn record_changed_files(world: &mut World, name: &str, files_before: &[ProjectFi
             "{name} changed the files of the Compose project, which the run does not read again; \
              apply a variant instead"
         );
+        // `Decides` means that neither a pass nor a failure counts.
         let assumption = Assumption::new(
             AssumptionKind::Ignored,
             VerdictEffect::Decides,
@@ -341,22 +364,22 @@ fn failure_location(world: &World, block: &Block, output: &RunbookOutput) -> Pla
     world.stage.original_place(location)
 }
 
-/// Fails if a limit of the test, and not the runbook, has kept the block from working. `user_data`
-/// are the folders with the data of the user's own Redis.
+/// Fails if a limit of the test, and not the runbook, has kept the block from working.
+/// `user_data_folders` hold the data of the user's own Redis.
 fn require_fair_run(
     world: &World,
     name: &str,
     output: &RunbookOutput,
     location: &Place,
-    user_data: &[PathBuf],
+    user_data_folders: &[PathBuf],
 ) -> StepResult {
-    if let Some(folder) = user_data.first()
+    if let Some(folder) = user_data_folders.first()
         && output.stderr.contains("Read-only file system")
     {
         return Err(refuse_user_data(name, folder));
     }
-    if let Some(trouble) = output.trouble() {
-        let failure = Failure::broken(format!("{name} could not be tested: {trouble}"));
+    if let Some(problem) = output.trouble() {
+        let failure = Failure::broken(format!("{name} could not be tested: {problem}"));
         return Err(failure.standing_at([location.clone()]));
     }
     for call in output.calls.iter().filter(|call| call.code != Some(0)) {
@@ -416,17 +439,20 @@ fn runs_server(stage: &ScenarioStage, workload: &ObjectKey) -> bool {
     stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.workload == *workload))
 }
 
+/// Records the containers that the call has stopped or started.
 fn record_stops(run: &SurvivalRun, call: &KubectlCall) {
     for container in &call.lifecycle.stopped {
-        run.record_stop(container, true);
+        let is_stopped = true;
+        run.record_stop(container, is_stopped);
     }
     for container in &call.lifecycle.started {
-        run.record_stop(container, false);
+        let is_stopped = false;
+        run.record_stop(container, is_stopped);
     }
 }
 
-/// Makes a folder that the block has applied the scenario's manifests, if Redis is in it. A runbook
-/// may also apply a pod of its own, which does not count.
+/// If the block has applied a folder that contains Redis, makes that folder the scenario's
+/// manifests. A runbook may also apply a pod of its own, which does not count.
 async fn adopt_applied_folders(
     stage: &mut ScenarioStage,
     calls: &[KubectlCall],
@@ -437,9 +463,9 @@ async fn adopt_applied_folders(
         if folder.is_dir()
             && let Ok(redis) = stage.redis()
         {
-            let set = stage.render_folder(&folder).await?;
-            if set.get(&redis.workload).is_some() {
-                stage.adopt_set(set).await?;
+            let manifests = stage.render_folder(&folder).await?;
+            if manifests.get(&redis.workload).is_some() {
+                stage.adopt_set(manifests).await?;
             }
         }
     }
@@ -488,16 +514,19 @@ async fn explain_failure(
         return Ok(failure);
     };
     let data_directory = run.plan.redis.data.dir.as_str();
+    // Unless the error is about the data of Redis, the call may have failed for lack of a file.
     if last_call.is_some_and(|call| !call.stderr.contains(data_directory)) {
         world.stage.assumed.touch(VerdictTopic::MissingFile);
     }
     run.poll().await?;
+    // A Sentinel in TILT mode takes no part in a failover. If this machine has stalled too, the
+    // failure is inconclusive.
     Ok(if run.saw_tilt() { unless_stalled(&run, failure) } else { failure })
 }
 
-/// Returns the container that a command names and that was not started. In the pod of Redis a
-/// container is named directly (`-c exporter`), elsewhere by its workload (`deployment/shop`,
-/// `app=shop`).
+/// Returns the container that a command names and that was not started because its image is not
+/// available. In the pod of Redis a container is named directly (`-c exporter`), elsewhere by its
+/// workload (`deployment/shop`, `app=shop`).
 fn left_out_container<'a>(
     command: &[String],
     applied: &'a Applied,

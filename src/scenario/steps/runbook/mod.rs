@@ -1,8 +1,12 @@
 //! Steps that run the commands of a runbook exactly as they are written.
 //!
-//! The commands are a block in the manifests' `README.md`, or the doc string of a step.
-//! `execution.rs` runs such a block. This file also has the steps that delete the data, so that a
-//! restore can be tested.
+//! The commands are a code block in the manifests' `README.md` (the *runbook*), or the doc string
+//! of a step, which quotes the *document* that the feature file tests. `execution.rs` runs such a
+//! block. This file also has the steps that delete the data, so that a restore can be tested.
+//!
+//! `declare!` states the properties of a step, so that other code can tell what the step does
+//! before it runs. The *evidence* of a scenario is the folder of files that it leaves for the
+//! report.
 
 mod execution;
 mod procedure;
@@ -30,24 +34,27 @@ declare!(the_runbook_is_carried_out: MayAddPods, MayAddObjects, RunsRunbook);
 #[given(expr = "the runbook's {string} procedure has been run")]
 #[when(expr = "the runbook's {string} procedure is run")]
 pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) -> StepResult {
-    if !world.stands() {
+    let has_deployment_begun = world.stands();
+    if !has_deployment_begun {
         world.stage.apply_only_namespaces().await?;
     }
 
     let (path, text) = world.stage.tree_file("README.md").await?;
     let block = find_block(&Document::parse(&text, &path), &id)?;
+    // A run that tests an untrusted change may not execute every script.
     world.stage.trust().admit_script(&block.text).map_err(Failure::skipped)?;
     let block = apply_mutant(world, &id, block)?;
 
     // Files that the runbook makes stay with the evidence of this scenario and out of the user's
     // tree.
-    let backup = world.stage.evidence().folder().join("redis-backup.rdb").display().to_string();
-    // Private keys are no evidence. They are deleted when the step ends; the cluster has the ones
-    // that it needs.
+    let backup_path =
+        world.stage.evidence().folder().join("redis-backup.rdb").display().to_string();
+    // Private keys must not stay with the evidence. They are deleted when the step ends; the
+    // cluster has the ones that it needs.
     let keys_folder = tempfile::tempdir()
         .map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
-    let certificates = keys_folder.path().join("redis-tls").display().to_string();
-    let variables = [("BACKUP", backup.as_str()), ("CERTIFICATES", &certificates)];
+    let certificates_path = keys_folder.path().join("redis-tls").display().to_string();
+    let variables = [("BACKUP", backup_path.as_str()), ("CERTIFICATES", &certificates_path)];
 
     let name = format!("the runbook's {id}");
     run_block(world, &name, &block, &runbook_root(&path), &variables).await?;
@@ -55,7 +62,8 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
     Ok(())
 }
 
-/// Returns the block with this name. A missing block is not a violation, but a malformed one is.
+/// Returns the block with this name. If there is none, the check is skipped. A malformed block is a
+/// violation.
 fn find_block(document: &Document, id: &str) -> StepResult<Block> {
     match document.block(id) {
         Ok(block) => Ok(block.clone()),
@@ -65,14 +73,15 @@ fn find_block(document: &Document, id: &str) -> StepResult<Block> {
     }
 }
 
-/// If the scenario's mutant removes a line from this block, returns the block without that line.
+/// If the scenario's mutant removes a line from this block, returns the block without that line. A
+/// *mutant* is a deliberate mistake, which shows whether a scenario can fail.
 fn apply_mutant(world: &mut World, id: &str, block: Block) -> StepResult<Block> {
     if let Some(mutant) = world.stage.case.mutant
-        && let Change::Runbook { block: mutated_id, without } = mutant.change
+        && let Change::Runbook { block: mutated_id, without: removed_text } = mutant.change
         && mutated_id == id
     {
         let mutated_block = block
-            .skip_line(without, |line| line.contains(without))
+            .skip_line(removed_text, |line| line.contains(removed_text))
             .map_err(|error| Failure::broken(error.to_string()))?;
         world.stage.mutated = true;
         return Ok(mutated_block);
@@ -129,9 +138,9 @@ fn quoted_block(world: &World, step: &gherkin::Step) -> StepResult<Block> {
 /// Returns the folder in which the commands of this runbook run: the repository's root. The
 /// manifests and their runbook are in `k8s/<system>` below it.
 pub(crate) fn runbook_root(runbook: &Path) -> PathBuf {
-    let tree = runbook.parent().unwrap_or(runbook);
-    let tree = std::fs::canonicalize(tree).unwrap_or_else(|_| tree.to_owned());
-    tree.ancestors().nth(2).unwrap_or(&tree).to_path_buf()
+    let folder = runbook.parent().unwrap_or(runbook);
+    let folder = std::fs::canonicalize(folder).unwrap_or_else(|_| folder.to_owned());
+    folder.ancestors().nth(2).unwrap_or(&folder).to_path_buf()
 }
 
 declare!(everything_is_deleted: InjectsFault);
@@ -139,12 +148,14 @@ declare!(everything_is_deleted: InjectsFault);
 #[when("everything is deleted by FLUSHALL")]
 async fn everything_is_deleted(world: &mut World) -> StepResult {
     for master in world.every_master().await? {
-        let deleted = world.command(&master.endpoint, &["FLUSHALL"]).await;
-        deleted.map_err(|failure| {
+        let reply = world.command(&master.endpoint, &["FLUSHALL"]).await;
+        // A refusal only keeps the scenario from being set up, so `unless` makes it a skip.
+        reply.map_err(|failure| {
             failure.unless(Some("the data cannot be deleted to test a restore".into()))
         })?;
     }
-    data::record_flush(world, None);
+    let all_databases = None;
+    data::record_flush(world, all_databases);
     backup::save_deletion(world).await
 }
 
@@ -172,14 +183,15 @@ async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> StepResu
 /// Runs `redis-cli --rdb` in the container. This is the document's own command, so if it fails, for
 /// example on a read-only folder, then the document's backup fails too.
 async fn save_dump(world: &mut World, container: &ContainerRef) -> StepResult {
-    let login = world.endpoint(0).await?;
-    let flags = procedure::cli_flags(&world.stage.redis()?.role.server, login.port);
+    let database = 0;
+    let endpoint = world.endpoint(database).await?;
+    let flags = procedure::cli_flags(&world.stage.redis()?.role.server, endpoint.port);
     let script = format!("exec redis-cli {flags} \"$@\" --rdb /tmp/dump.rdb");
     let mut command = vec!["sh", "-c", &script, "sh", "--no-auth-warning"];
-    if let Some(user) = &login.username {
+    if let Some(user) = &endpoint.username {
         command.extend(["--user", user.as_str()]);
     }
-    if let Some(password) = &login.password {
+    if let Some(password) = &endpoint.password {
         command.extend(["-a", password.expose()]);
     }
 
@@ -202,15 +214,16 @@ async fn save_dump(world: &mut World, container: &ContainerRef) -> StepResult {
 /// Fails unless the dump has a key for each acknowledged write. With an empty dump, every Redis
 /// would seem to ignore the file.
 async fn require_complete_dump(world: &mut World, container: &ContainerRef) -> StepResult {
-    let written = world.ledger().await?.acknowledged();
+    // The ledger lists the writes of the test's clients.
+    let acknowledged_writes = world.ledger().await?.acknowledged();
     let report = world.stage.exec_stdout(container, &["redis-check-rdb", "/tmp/dump.rdb"]).await?;
 
-    let saved = match report.lines().find_map(parse_key_count) {
-        Some(count) if count >= written => return Ok(()),
+    let saved_keys = match report.lines().find_map(parse_key_count) {
+        Some(count) if count >= acknowledged_writes => return Ok(()),
         Some(count) => count.to_string(),
         None => "unknown".to_owned(),
     };
-    Err(Failure::violated(format!("the dump holds {saved} keys of {written}")))
+    Err(Failure::violated(format!("the dump holds {saved_keys} keys of {acknowledged_writes}")))
 }
 
 /// Parses a line of `redis-check-rdb` such as `[info] 120 keys read`.

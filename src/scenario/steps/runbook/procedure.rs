@@ -1,8 +1,12 @@
 //! Steps that run a document's own procedures on any manifests, and check the backups that they
 //! make.
 //!
-//! A document cannot know the pod names and passwords of the user's manifests. So its procedures
-//! use variables such as `$REDIS_POD`, which are set here.
+//! The *document* is the text whose claims a feature file tests. A *procedure* is a shell script
+//! from it, quoted below a step. A document cannot know the pod names and passwords of the user's
+//! manifests, so its procedures use variables such as `$REDIS_POD`, which are set here.
+//!
+//! To check a backup, the *ledger* of all writes by the test's clients is compared with the data
+//! that Redis holds.
 
 use crate::{
     base::wait::{Look, Until},
@@ -28,7 +32,7 @@ use crate::{
 use cucumber::{gherkin, then, when};
 use serde_json::json;
 
-/// The ID of the unprivileged user as which the separate Redis runs.
+/// The user ID of the separate Redis that is started to load a backup.
 const UNPRIVILEGED_USER: u32 = 65534;
 /// The default port of Redis, on which the separate Redis listens.
 const DEFAULT_PORT: u16 = 6379;
@@ -39,7 +43,7 @@ const WHY_DUMP_IS_IGNORED: &str = "copying dump.rdb into the pod and restarting 
 
 /// Returns the flags with which `redis-cli` reaches a server from its own container.
 pub(super) fn cli_flags(server: &Server, port: u16) -> String {
-    let (_, tls) = server.entrance();
+    let (_client_port, tls) = server.entrance();
     let mut flags = format!("-p {port}");
     if tls.is_some()
         && let Some(ca_certificate) = server.config.value("tls-ca-cert-file")
@@ -125,6 +129,7 @@ declare!(a_new_redis_has_every_write: ChecksBackup);
 /// writes there.
 #[then(expr = "a new Redis that loads {string} has every acknowledged write")]
 async fn a_new_redis_has_every_write(world: &mut World, file: String) -> StepResult {
+    // An untrusted change may name only a file in the scenario's own folder.
     if world.stage.trust().is_confined() && file.contains('/') {
         return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
     }
@@ -138,14 +143,14 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> StepRes
     let endpoint = start_redis_from_backup(world, &file, &backup).await?;
     let client = world.client().await?;
     let ledger = world.ledger().await?;
-    let loaded = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(
+    let wait_until_loaded = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(
         format!("a new Redis to load {file}"),
         || async {
             let reply = client.command(&endpoint, &["PING"]).await?;
             Ok(if reply.is_pong() { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
         },
     );
-    loaded.await.map_err(backup_not_tested)?;
+    wait_until_loaded.await.map_err(backup_not_tested)?;
 
     let comparison = client.compare(&ledger, &endpoint).await?;
     if !comparison.is_whole() {
@@ -179,13 +184,9 @@ async fn start_redis_from_backup(
         "volumeMounts": [{ "name": "backup", "mountPath": "/backup" }],
     });
     let namespace = redis.workload.namespace;
-    let mut pod = standalone_pod(
-        &namespace,
-        "restored-backup",
-        &json!({}),
-        UNPRIVILEGED_USER,
-        container_spec,
-    );
+    let labels = json!({});
+    let mut pod =
+        standalone_pod(&namespace, "restored-backup", &labels, UNPRIVILEGED_USER, container_spec);
     pod.json["spec"]["volumes"] = json!([{ "name": "backup", "emptyDir": {} }]);
     target.apply(std::slice::from_ref(&pod)).await?;
     let address = world.stage.address_of(&pod.key()).await.map_err(backup_not_tested)?;
@@ -204,7 +205,8 @@ async fn start_redis_from_backup(
     Ok(Endpoint::new(address, DEFAULT_PORT))
 }
 
-/// A separate Redis that does not start says nothing about the backup.
+/// Makes the failure inconclusive, because a separate Redis that does not start says nothing about
+/// the backup.
 fn backup_not_tested(failure: Failure) -> Failure {
     failure.undecided_if(Some("the backup could not be tested".into()))
 }
@@ -226,17 +228,19 @@ async fn the_restore_works_or_is_ignored(world: &mut World) -> StepResult {
         "{WHY_DUMP_IS_IGNORED}; add your own procedures to README.md as the blocks `# runbook: \
          backup` and `# runbook: restore`"
     );
-    let if_ignored = Failure::unsupported(Capability::Field("restore".into()), reason);
-    check_restore(world, Some(if_ignored)).await
+    let failure_if_ignored = Failure::unsupported(Capability::Field("restore".into()), reason);
+    check_restore(world, Some(failure_if_ignored)).await
 }
 
 impl World {
     /// Starts clients if the next check is that of a restore, and no step has deleted the data.
-    /// Their writes are newer than the backup, so a restore that replaces the data loses them.
+    /// Their writes are newer than the backup, so a restore that replaces the data loses them. That
+    /// loss shows that the restore has taken place.
     pub(in crate::scenario::steps) async fn write_past_the_backup(
         &self,
         run: &SurvivalRun,
     ) -> StepResult {
+        // A step's role is `Given`, `When` or `Then`, also if the step begins with `And`.
         let later_steps = self.stage.case.scenario.steps.with_roles().skip(self.step + 1);
         let mut next_checks = later_steps.take_while(|(_, role)| *role != gherkin::StepType::When);
         let checks_restore = next_checks.any(|(step, _)| Property::ChecksRestore.applies_to(step));
@@ -247,10 +251,10 @@ impl World {
     }
 }
 
-/// Fails unless all acknowledged writes are back. `if_ignored` replaces the violation if no write
-/// is back.
-async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> StepResult {
-    let (_, comparison) = world.comparison().await?;
+/// Fails unless all acknowledged writes are back. If no write at all is back, `failure_if_ignored`
+/// is returned instead of the violation.
+async fn check_restore(world: &mut World, failure_if_ignored: Option<Failure>) -> StepResult {
+    let (_ledger, comparison) = world.comparison().await?;
     if comparison.is_whole() {
         return qualify_complete_restore(world).await;
     }
@@ -258,7 +262,7 @@ async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> StepRe
     let failure = if !comparison.is_lost() {
         Failure::violated(format!("the restore is incomplete: {comparison}"))
             .titled(&format!("after the restore, {}", comparison.summary()))
-    } else if let Some(failure) = if_ignored {
+    } else if let Some(failure) = failure_if_ignored {
         failure
     } else {
         restore::nothing_restored(world).await
@@ -270,7 +274,8 @@ async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> StepRe
     Err(failure.pointing_to(location))
 }
 
-/// All writes are there. That proves a restore only if the data was deleted or replaced before.
+/// Records how much a restore proves after which all writes are there. The scenario may pass only
+/// if the data was deleted or replaced before.
 async fn qualify_complete_restore(world: &mut World) -> StepResult {
     let run = world.run().await?;
     let has_flushed = world.grounds.block_flushes;
@@ -288,11 +293,12 @@ async fn qualify_complete_restore(world: &mut World) -> StepResult {
     Box::pin(later_loss::qualify_kept_writes(world)).await
 }
 
-/// Whether the fate of the writes after the backup shows that the data of a shard was replaced.
-/// `has_flushed` says that a block of commands has `FLUSHALL` or `FLUSHDB`.
+/// Whether the outcomes of the writes after the backup show that the data of a shard was replaced.
+/// `has_flushed` says that one of the procedures has `FLUSHALL` or `FLUSHDB`.
 fn shows_replaced_data(writes: &[WriteStreak], has_flushed: bool) -> bool {
-    let is_lost = |batch: &WriteStreak| batch.outcome == WriteOutcome::Lost;
-    // A failover alone loses the last writes. Only a restore loses the first.
-    let first = writes.iter().find(|batch| !matches!(batch.outcome, WriteOutcome::Failed(_)));
-    first.is_some_and(is_lost) || (has_flushed && writes.iter().any(is_lost))
+    let is_lost = |streak: &WriteStreak| streak.outcome == WriteOutcome::Lost;
+    // A failover alone loses the latest writes. Only a restore loses the earliest ones.
+    let first_streak =
+        writes.iter().find(|streak| !matches!(streak.outcome, WriteOutcome::Failed(_)));
+    first_streak.is_some_and(is_lost) || (has_flushed && writes.iter().any(is_lost))
 }

@@ -1,10 +1,13 @@
-//! Explains a restore that brought nothing back, from the commands of its procedures and the
-//! settings of Redis.
+//! Explains why a restore brought nothing back.
+//!
+//! A *procedure* is a block of shell commands that a step runs, such as a backup or a restore. The
+//! commands of all procedures are recorded. If the data is missing afterwards, they and the
+//! settings of Redis may show why Redis did not load the copied snapshot.
 
 use crate::scenario::steps::{Failure, World};
 
 const NOTHING_RESTORED: &str = "the procedure restores nothing: every acknowledged write is lost";
-/// A procedure with one of these may keep Redis from saving over the copied file.
+/// A procedure that contains one of these texts may keep Redis from saving over the copied file.
 const AVOIDS_SAVE: [&str; 6] = ["nosave", "set save", "scale", "stop", " down", "kill"];
 
 /// Scenario state: the commands of all procedures so far, in lower case.
@@ -53,13 +56,14 @@ pub(super) fn record_procedure(world: &mut World, commands: &str) {
 pub(super) async fn nothing_restored(world: &mut World) -> Failure {
     // The violation stands even if the settings cannot be read.
     let is_append_only = world.setting("appendonly").await.is_ok_and(|value| value == "yes");
-    let saves = world.setting("save").await.is_ok_and(|value| !value.is_empty());
+    let has_save_points = world.setting("save").await.is_ok_and(|value| !value.is_empty());
     let directory = world.setting("dir").await.unwrap_or_default();
     let file = world.setting("dbfilename").await.unwrap_or_default();
-    let snapshot = format!("{directory}/{file}").to_lowercase();
+    let snapshot_path = format!("{directory}/{file}").to_lowercase();
 
     let commands = &world.state.get::<Procedures>().0;
-    let Some(obstacle) = find_obstacle(commands, &snapshot, is_append_only, saves) else {
+    let Some(obstacle) = find_obstacle(commands, &snapshot_path, is_append_only, has_save_points)
+    else {
         return Failure::violated(NOTHING_RESTORED);
     };
     let cause = obstacle.cause();
@@ -68,24 +72,25 @@ pub(super) async fn nothing_restored(world: &mut World) -> Failure {
         .fixed_by(obstacle.fix())
 }
 
-/// Whether a command names another snapshot and then the one that Redis loads, which a built-in
-/// procedure calls `$DUMP`.
-fn copies_to(command: &str, snapshot: &str) -> bool {
+/// Whether a command seems to copy an `.rdb` file to the path from which Redis loads its snapshot.
+/// A built-in procedure calls that path `$DUMP`.
+fn copies_to(command: &str, snapshot_path: &str) -> bool {
     let mut after_source =
         command.split_whitespace().skip_while(|word| !word.contains(".rdb")).skip(1);
-    after_source.any(|word| word.trim_matches('"').ends_with(snapshot) || word.ends_with(":$dump"))
+    after_source
+        .any(|word| word.trim_matches('"').ends_with(snapshot_path) || word.ends_with(":$dump"))
 }
 
-/// Returns why Redis has not loaded the copied snapshot. `None` if the commands copy nothing to the
-/// path of the snapshot, or may deal with the obstacle.
+/// Returns why Redis has not loaded the copied snapshot. Returns `None` if the commands copy
+/// nothing to `snapshot_path`, or if they may already avoid the obstacle.
 fn find_obstacle(
     commands: &str,
-    snapshot: &str,
+    snapshot_path: &str,
     is_append_only: bool,
-    saves: bool,
+    has_save_points: bool,
 ) -> Option<RestoreObstacle> {
     let replaces_snapshot =
-        commands.split(['\n', ';', '&']).any(|command| copies_to(command, snapshot));
+        commands.split(['\n', ';', '&']).any(|command| copies_to(command, snapshot_path));
     let may_handle_append_only = commands.contains("appendonly") || commands.contains("aof");
     if !replaces_snapshot || may_handle_append_only {
         return None;
@@ -96,7 +101,7 @@ fn find_obstacle(
 
     let restarts = commands.contains("restart") || commands.contains("delete pod");
     let avoids_save = AVOIDS_SAVE.iter().any(|words| commands.contains(words));
-    (saves && restarts && !avoids_save).then_some(RestoreObstacle::SaveAtShutdown)
+    (has_save_points && restarts && !avoids_save).then_some(RestoreObstacle::SaveAtShutdown)
 }
 
 #[cfg(test)]

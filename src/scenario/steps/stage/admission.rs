@@ -1,7 +1,8 @@
-//! Lets the pods of the test get past the NetworkPolicies of the manifests.
+//! Lets the test's own pods get past the NetworkPolicies of the manifests. One such pod is the
+//! *client pod*, from which the steps send their requests.
 //!
-//! NetworkPolicies add up, so the manifests' policies stay unchanged. Further policies are applied
-//! beside them, which allow only the traffic of the test's own pods.
+//! NetworkPolicies add up, so the manifests' policies (the *originals*) stay unchanged. Further
+//! policies are applied beside them, which allow only the traffic of the test's own pods.
 
 use crate::{
     manifest::{Object, Place, json, network_policy::Direction},
@@ -15,7 +16,7 @@ const NAME_SUFFIX: &str = "redis-conformance-client";
 
 /// Allows all traffic out of the client pod of the namespace, and from that pod into the pods that
 /// a policy isolates. Other traffic is as the manifests say. Returns whether the manifests have a
-/// policy there.
+/// policy in the namespace.
 pub(in crate::scenario::steps) async fn admit_clients(
     target: &dyn Target,
     namespace: &str,
@@ -40,12 +41,12 @@ fn is_same_policy(left: &Value, right: &Value) -> bool {
     name(left) == name(right) && left["spec"]["podSelector"] == right["spec"]["podSelector"]
 }
 
-/// Allows all traffic to a pod of the test that has these labels. The pod plays a service outside
-/// the cluster, about which the manifests' policies say nothing.
+/// Allows all traffic to a pod of the test that has these labels. The pod simulates a service
+/// outside the cluster, about which the manifests' policies say nothing.
 pub(crate) async fn admit_to(
     target: &dyn Target,
     namespace: &str,
-    pod: &str,
+    pod_name: &str,
     labels: &Value,
 ) -> StepResult {
     let mut originals = target.list("NetworkPolicy", Some(namespace)).await?;
@@ -62,12 +63,12 @@ pub(crate) async fn admit_to(
             "policyTypes": ["Egress"],
             "egress": [{ "to": [{ "podSelector": selector }] }]
         });
-        let egress_name = format!("{}-to-{pod}", name(original));
+        let egress_name = format!("{}-to-{pod_name}", name(original));
         policies.push(network_policy(namespace, &with_suffix(&egress_name), &egress_spec));
     }
     let ingress_spec =
         json!({ "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [{}] });
-    policies.push(network_policy(namespace, &with_suffix(pod), &ingress_spec));
+    policies.push(network_policy(namespace, &with_suffix(pod_name), &ingress_spec));
 
     let objects: Vec<Object> =
         policies.into_iter().map(|policy| Object::made(policy, Place::default())).collect();
@@ -92,8 +93,8 @@ fn with_suffix(name: &str) -> String {
     format!("{name}-{NAME_SUFFIX}")
 }
 
-/// Returns the policies that let the test clients past one policy of the manifests. They isolate no
-/// other pod.
+/// Returns the policies that let the client pods past one policy of the manifests. They isolate no
+/// pod of the manifests that is not isolated already.
 fn client_policies(original: &Value) -> Vec<Value> {
     let (label, value) = CLIENT_LABEL;
     let clients = json!({ "matchLabels": { label: value } });
@@ -107,7 +108,8 @@ fn client_policies(original: &Value) -> Vec<Value> {
             "ingress": [{ "from": [{ "podSelector": clients }] }]
         });
         let mut policy = network_policy(namespace, &with_suffix(name(original)), &spec);
-        // Alone this policy would isolate the pods, so it is deleted with the original.
+        // Without the original, this policy would isolate the pods by itself. The owner reference
+        // makes Kubernetes delete both together.
         policy["metadata"]["ownerReferences"] = json!([{
             "apiVersion": "networking.k8s.io/v1",
             "kind": "NetworkPolicy",

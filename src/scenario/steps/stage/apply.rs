@@ -1,7 +1,12 @@
-//! Applies the objects of a scenario to its target.
+//! Applies the objects of a scenario to its *target*, the cluster or local environment that runs
+//! them.
 //!
 //! Manifests often use a namespace or a storage class that none of their files defines. These are
-//! created first. Objects and containers that the target does not run become remarks in the report.
+//! created first.
+//!
+//! Objects and containers that the target does not run are mentioned in a *remark*: a note about
+//! the whole system in the report. Each way in which the run differs from production is also
+//! recorded as an [`Assumption`], which may limit the scenario's verdict.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind},
@@ -25,8 +30,9 @@ impl ScenarioStage {
         }
         let objects: Vec<Object> =
             objects.iter().filter(|object| self.is_applied(&object.key())).cloned().collect();
-        if let Some(as_read) = &self.as_read {
-            self.assumed.extend(changes::between(as_read, &objects));
+        // Any change since the manifests were loaded is a difference from production.
+        if let Some(loaded_manifests) = &self.as_read {
+            self.assumed.extend(changes::between(loaded_manifests, &objects));
         }
 
         let applied = self.apply_once(&objects).await?;
@@ -38,10 +44,10 @@ impl ScenarioStage {
     /// Applies the objects, unless another scenario has already applied them to the environment
     /// that both share.
     async fn apply_once(&mut self, objects: &[Object]) -> StepResult<Applied> {
-        let Some(shared) = self.places.applied(&self.case) else {
+        let Some(shared_result) = self.places.applied(&self.case) else {
             return self.apply_with_prerequisites(objects).await;
         };
-        let first_apply = shared.get_or_try_init(|| async {
+        let first_apply = shared_result.get_or_try_init(|| async {
             let applied = self.apply_with_prerequisites(objects).await?;
             Ok::<_, Failure>((objects.to_vec(), applied))
         });
@@ -64,18 +70,18 @@ impl ScenarioStage {
         let mut to_apply = self.missing_namespaces(objects).await?;
         to_apply.extend(self.missing_storage_classes(objects).await?);
         to_apply.extend(self.with_later_workloads_stopped(objects)?);
-        let crashing = self.exporters_to_leave_out();
-        let to_apply = exporters::without(to_apply, &crashing);
+        let crashing_exporters = self.exporters_to_leave_out();
+        let to_apply = exporters::without(to_apply, &crashing_exporters);
 
         let mut applied = target.apply(&to_apply).await?;
         self.remark_on(&applied, &to_apply);
-        for WithoutProgram { owner, container, .. } in &crashing {
+        for WithoutProgram { owner, container, .. } in &crashing_exporters {
             self.case.subject.remark(format!(
                 "{owner}, container {container}, does not start and was left out to test the \
                  rest; on a cluster it keeps its pod from being ready"
             ));
         }
-        applied.without_program.extend(crashing);
+        applied.without_program.extend(crashing_exporters);
         Ok(applied)
     }
 
@@ -111,7 +117,8 @@ impl ScenarioStage {
         Ok(())
     }
 
-    /// Records the result of objects that have been applied already, for example by the engine.
+    /// Records the target's report on objects that have been applied already, for example by the
+    /// code that upgrades a deployment.
     pub(in crate::scenario::steps) fn record_applied(
         &mut self,
         applied: &Applied,
@@ -134,7 +141,7 @@ impl ScenarioStage {
             if is_scaled_to_zero(objects, owner) {
                 continue;
             }
-            // Without such a container no step can go on, and the first step gives the reason.
+            // If Redis needs the container, no step can go on, and the first step gives the reason.
             let is_needed = needed_containers
                 .iter()
                 .any(|(workload, name)| workload == owner && name == container);
@@ -151,10 +158,12 @@ impl ScenarioStage {
     /// Returns the workload and the name of each container without which Redis cannot run.
     fn containers_that_redis_needs(&self) -> Vec<(ObjectKey, String)> {
         match (self.set(), self.roles(), self.redis()) {
-            (Ok(set), Ok(roles), Ok(redis)) => containers_redis_needs(&set, &roles, &redis)
-                .iter()
-                .map(|container| (redis.workload.clone(), container.name().to_owned()))
-                .collect(),
+            (Ok(manifests), Ok(roles), Ok(redis)) => {
+                containers_redis_needs(&manifests, &roles, &redis)
+                    .iter()
+                    .map(|container| (redis.workload.clone(), container.name().to_owned()))
+                    .collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -162,7 +171,7 @@ impl ScenarioStage {
     /// Returns the objects, with zero replicas for the workloads that a later step starts.
     fn with_later_workloads_stopped(&self, objects: &[Object]) -> StepResult<Vec<Object>> {
         let mut objects = objects.to_vec();
-        let Some(set) = &self.set else {
+        let Some(manifests) = &self.set else {
             return Ok(objects);
         };
 
@@ -170,7 +179,7 @@ impl ScenarioStage {
         let mut stopped = self.services_run_as_jobs()?;
         if !self.starts_all_applications() {
             for system in self.built_ins().systems() {
-                stopped.extend((system.started_on_demand)(set, &roles));
+                stopped.extend((system.started_on_demand)(manifests, &roles));
             }
         }
 
@@ -184,8 +193,8 @@ impl ScenarioStage {
     /// Service, because that application may need any other.
     fn starts_all_applications(&self) -> bool {
         let names_application = self.case.scenario.steps.iter().any(needs_applications);
-        // The steps of a built-in system start its example servers when they need them. A team's
-        // steps cannot.
+        // The steps of a system that comes with this program start its example servers when they
+        // need them. The steps in a user's own feature cannot do that.
         !self.case.is_built_in() && (names_application || self.has_own_code())
     }
 
@@ -197,7 +206,8 @@ impl ScenarioStage {
         name: &str,
     ) -> StepResult<bool> {
         let in_a_file = objects.iter().any(|object| object.kind() == kind && object.name() == name);
-        Ok(in_a_file || self.live_object(kind, "", name).await?.is_some())
+        let no_namespace = "";
+        Ok(in_a_file || self.live_object(kind, no_namespace, name).await?.is_some())
     }
 
     /// Returns a Namespace object for each namespace that the objects use and that neither they nor
@@ -236,6 +246,7 @@ impl ScenarioStage {
             if self.has_cluster_object(objects, "StorageClass", name).await? {
                 continue;
             }
+            // This fails if the target cannot create storage classes.
             self.target().await?.capability(Capability::StorageClasses).await?;
             assumed::announce(self, made_for_run(format!("storage class {name}")));
             storage_classes.push(self.new_storage_class(name).await?);
@@ -249,14 +260,14 @@ impl ScenarioStage {
         name: &str,
     ) -> StepResult<Object> {
         let existing = self.target().await?.list("StorageClass", None).await?;
-        let model = existing
+        let first_class = existing
             .first()
             .ok_or_else(|| Failure::broken("the cluster has no storage class to start from"))?;
         let json = json!({
             "apiVersion": "storage.k8s.io/v1",
             "kind": "StorageClass",
             "metadata": { "name": name },
-            "provisioner": model["provisioner"],
+            "provisioner": first_class["provisioner"],
             "volumeBindingMode": "WaitForFirstConsumer",
             "reclaimPolicy": "Delete",
         });
@@ -268,7 +279,7 @@ fn is_scaled_to_zero(objects: &[Object], workload: &ObjectKey) -> bool {
     objects.iter().any(|object| object.json["spec"]["replicas"] == 0 && object.key() == *workload)
 }
 
-/// Says that no program stands in for an image, and how to name one.
+/// Returns the message that no local program can run in place of an image, and how to name one.
 fn no_program_reason(image: &str) -> String {
     format!(
         "nothing here stands for its image; in redis-conformance.yaml:  images: {{ \"{image}\": \

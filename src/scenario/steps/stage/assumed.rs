@@ -1,7 +1,15 @@
 //! Collects the assumptions of a scenario, and the topics that its verdict depends on.
 //!
-//! An assumption, or "record", is one way in which the run differs from production, such as a
-//! stand-in for an image. `base::assumption` decides whether it qualifies or voids the verdict.
+//! An [`Assumption`] is one way in which the run differs from production. The most common one is a
+//! *stand-in*: a program of this machine that runs in place of an image. An assumption matters only
+//! if the verdict depends on its [`VerdictTopic`]. Its [`VerdictEffect`] then says what it does:
+//!
+//! * `None`: the verdict is unaffected.
+//! * `Helps`: a pass counts, but the report names the difference as a *qualifier*.
+//! * `Hinders`: the difference can explain a failure, so a failure does not count.
+//! * `Decides`: neither a pass nor a failure counts.
+//!
+//! `base::assumption` applies these rules.
 
 use crate::{
     base::assumption::{
@@ -24,7 +32,7 @@ use crate::{
     verdicts::Qualifier,
 };
 
-/// The records of one scenario, and the topics that its steps have touched.
+/// The assumptions of one scenario, and the topics that its verdict depends on so far.
 #[derive(Debug, Default)]
 pub(crate) struct ScenarioAssumptions {
     records: Vec<Assumption>,
@@ -32,13 +40,13 @@ pub(crate) struct ScenarioAssumptions {
 }
 
 impl ScenarioAssumptions {
-    pub(crate) fn add(&mut self, record: Assumption) {
-        push_new(&mut self.records, record);
+    pub(crate) fn add(&mut self, assumption: Assumption) {
+        push_new(&mut self.records, assumption);
     }
 
-    pub(crate) fn extend(&mut self, records: impl IntoIterator<Item = Assumption>) {
-        for record in records {
-            self.add(record);
+    pub(crate) fn extend(&mut self, assumptions: impl IntoIterator<Item = Assumption>) {
+        for assumption in assumptions {
+            self.add(assumption);
         }
     }
 
@@ -47,51 +55,52 @@ impl ScenarioAssumptions {
         push_new(&mut self.topics, topic);
     }
 
-    /// Forgets the topics that last for one step.
+    /// Forgets the topics that apply only to the step that marked them.
     pub(crate) fn begin_step(&mut self) {
         self.topics
             .retain(|topic| !matches!(topic, VerdictTopic::Version | VerdictTopic::MissingFile));
     }
 
     pub(crate) fn last(&self, kind: AssumptionKind) -> Option<&Assumption> {
-        self.records.iter().rfind(|record| record.kind == kind)
+        self.records.iter().rfind(|assumption| assumption.kind == kind)
     }
 
-    /// Removes the records of a kind, once the run has shown that they do not matter.
+    /// Removes the assumptions of a kind, once the run has shown that they do not matter.
     pub(crate) fn withdraw(&mut self, kind: AssumptionKind) {
-        self.records.retain(|record| record.kind != kind);
+        self.records.retain(|assumption| assumption.kind != kind);
     }
 }
 
-/// Adds a record that reports also show as a remark.
-pub(crate) fn announce(stage: &mut ScenarioStage, record: Assumption) {
-    stage.case.subject.remark(&record.text);
-    stage.assumed.add(record);
+/// Adds an assumption, and also puts its text among the report's notes about the whole system.
+pub(crate) fn announce(stage: &mut ScenarioStage, assumption: Assumption) {
+    stage.case.subject.remark(&assumption.text);
+    stage.assumed.add(assumption);
 }
 
 /// Returns all assumptions that the scenario has made so far.
 pub(crate) fn records(stage: &ScenarioStage) -> Vec<Assumption> {
-    let mut records = Vec::new();
+    let mut assumptions = Vec::new();
+    // If the manifests have errors that the run could repair, scenarios use a repaired copy.
     if !stage.case.subject.repaired_errors().is_empty() {
         let text = "a repaired copy of the manifests ran";
-        records.push(Assumption::new(
+        assumptions.push(Assumption::new(
             AssumptionKind::RepairedCopy,
             VerdictEffect::Helps,
             "manifests",
             text,
         ));
     }
-    if let Some(set) = &stage.set {
-        records.extend(inferred_namespace_record(set));
+    if let Some(manifests) = &stage.set {
+        assumptions.extend(inferred_namespace_record(manifests));
     }
-    records.extend_from_slice(&stage.assumed.records);
+    assumptions.extend_from_slice(&stage.assumed.records);
 
-    let Ok(applied) = stage.applied() else { return records };
+    let Ok(applied) = stage.applied() else { return assumptions };
     for left_out in &applied.without_program {
         if runs_server(stage, &left_out.owner) {
             let container = &left_out.container;
             let text = format!("the container {container} of {} did not run", left_out.owner);
-            records.push(Assumption::new(
+            assumptions.push(Assumption::new(
                 AssumptionKind::WithoutContainer,
                 VerdictEffect::Helps,
                 container,
@@ -99,13 +108,13 @@ pub(crate) fn records(stage: &ScenarioStage) -> Vec<Assumption> {
             ));
         }
     }
-    records
+    assumptions
 }
 
-/// Returns a record if the namespace of the objects had to be guessed.
-fn inferred_namespace_record(set: &ManifestSet) -> Option<Assumption> {
-    let (namespace, place) = set.inferred_namespace()?;
-    let text = set.unstated_namespace_message().unwrap_or_else(|| {
+/// Returns an assumption if the namespace of the objects had to be guessed.
+fn inferred_namespace_record(manifests: &ManifestSet) -> Option<Assumption> {
+    let (namespace, place) = manifests.inferred_namespace()?;
+    let text = manifests.unstated_namespace_message().unwrap_or_else(|| {
         format!(
             "the objects name no namespace, and ran in {namespace}, as the host name at {place} \
              suggests"
@@ -131,11 +140,14 @@ pub(crate) fn check_pass_against_assumptions(stage: &ScenarioStage) -> StepResul
     topics.push(VerdictTopic::Start);
     match check_against_assumptions(ProposedVerdict::Pass, &topics, &records(stage)) {
         Ok(relevant) => Ok(relevant.into_iter().map(Qualifier::from_assumption).collect()),
-        Err(record) => Err(Failure::skipped(&record.text).due_to(Some(Circumstance::Assumption))),
+        Err(assumption) => {
+            Err(Failure::skipped(&assumption.text).due_to(Some(Circumstance::Assumption)))
+        }
     }
 }
 
-/// Returns the failure, downgraded from a violation if an assumption can explain it.
+/// Turns a violation into a skipped check if an assumption can explain it. Any other failure is
+/// returned unchanged.
 pub(crate) fn check_failure_against_assumptions(
     stage: &ScenarioStage,
     failure: Failure,
@@ -143,8 +155,8 @@ pub(crate) fn check_failure_against_assumptions(
 ) -> Failure {
     let topics = if is_failed_start { vec![VerdictTopic::Start] } else { topics_of_steps(stage) };
     match check_against_assumptions(ProposedVerdict::Failure, &topics, &records(stage)) {
-        Err(record) if failure.is_violation() => {
-            failure.held_against(Some(record.clone())).due_to(Some(Circumstance::Assumption))
+        Err(assumption) if failure.is_violation() => {
+            failure.held_against(Some(assumption.clone())).due_to(Some(Circumstance::Assumption))
         }
         _ => failure,
     }
@@ -167,6 +179,7 @@ fn topics_of_steps(stage: &ScenarioStage) -> Vec<VerdictTopic> {
     if topics.contains(&VerdictTopic::Stop) && !has_append_only_file(stage) {
         topics.push(VerdictTopic::LastSave);
     }
+    // Such an event fills the memory, the volume or the data set of Redis.
     if case.injected_events().any(|event| event.traits().fills.is_some()) {
         topics.push(VerdictTopic::Capacity);
     }
@@ -179,7 +192,8 @@ fn topics_of_steps(stage: &ScenarioStage) -> Vec<VerdictTopic> {
 }
 
 fn has_append_only_file(stage: &ScenarioStage) -> bool {
-    stage.redis().is_ok_and(|redis| redis.role.server.config.is_on("appendonly", false))
+    let is_on_by_default = false;
+    stage.redis().is_ok_and(|redis| redis.role.server.config.is_on("appendonly", is_on_by_default))
 }
 
 /// Whether programs of this machine run in place of the image, without the user having chosen them.
@@ -188,19 +202,19 @@ pub(crate) fn is_stand_in(stage: &ScenarioStage, applied: &Applied, image: &str)
         && !Programs::is_configured(&stage.case.subject.config.images, image)
 }
 
-/// Returns a record for each setting that is too new for the server's image. The image would exit
-/// on such a setting, while its stand-in starts.
+/// Returns an assumption for each setting that is too new for the server's image. The image would
+/// exit on such a setting, while its stand-in starts.
 pub(crate) fn too_new_setting_records(image: &str, server: &Server) -> Vec<Assumption> {
     let config = &server.config;
-    let settings = config.names().filter(|name| config.unknown(name).is_none());
+    let known_settings = config.names().filter(|name| config.unknown(name).is_none());
     let sentinel_options = config
         .settings("sentinel")
         .iter()
         .filter_map(|line| line.values.first())
         .map(String::as_str);
 
-    let mut records = Vec::new();
-    for name in settings.chain(sentinel_options) {
+    let mut assumptions = Vec::new();
+    for name in known_settings.chain(sentinel_options) {
         if !server.id.image.lacks_setting(name) {
             continue;
         }
@@ -209,34 +223,36 @@ pub(crate) fn too_new_setting_records(image: &str, server: &Server) -> Vec<Assum
             "{image} is too old for `{name}` ({place}), and only its stand-in starts with it; \
              remove it, or use a later image"
         );
-        records.push(Assumption::new(
+        assumptions.push(Assumption::new(
             AssumptionKind::OtherVersion,
             VerdictEffect::Decides,
             name,
             text,
         ));
     }
-    records
+    assumptions
 }
 
-/// Returns the records that follow from applying these objects.
+/// Returns the assumptions that follow from applying these objects. `applied` is the target's
+/// report on them.
 pub(crate) fn records_for_applied(
     stage: &ScenarioStage,
     applied: &Applied,
     objects: &[Object],
 ) -> Vec<Assumption> {
-    let mut records = applied.assumed.clone();
+    let mut assumptions = applied.assumed.clone();
     for container in all_containers(objects) {
-        records.extend(image_record(stage, applied, &container));
+        assumptions.extend(image_record(stage, applied, &container));
     }
-    records.extend(ignored_application_fields(applied, objects));
+    assumptions.extend(ignored_application_fields(applied, objects));
 
-    // The remaining records need a Redis under test.
-    let Ok(set) = stage.set() else { return records };
-    let Ok(roles) = stage.roles() else { return records };
-    let Ok(redis) = stage.redis() else { return records };
+    // The remaining assumptions need a Redis under test.
+    let Ok(manifests) = stage.set() else { return assumptions };
+    let Ok(roles) = stage.roles() else { return assumptions };
+    let Ok(redis) = stage.redis() else { return assumptions };
+    // A scenario whose tags name a fault concerns only one Redis and the servers that belong to it.
     let servers: Vec<&Server> = if stage.case.tagged_event().is_some() {
-        peers(&roles, &redis.role).into_iter().map(|(server, _)| server).collect()
+        peers(&roles, &redis.role).into_iter().map(|(server, _is_sentinel)| server).collect()
     } else {
         roles.servers().collect()
     };
@@ -245,63 +261,71 @@ pub(crate) fn records_for_applied(
 
     for container in all_containers(objects) {
         if is_stand_in(stage, applied, text(container.json, "/image")) {
-            records.extend(tools::record(&set, &container, is_server(container.workload.object)));
+            assumptions.extend(tools::record(
+                &manifests,
+                &container,
+                is_server(container.workload.object),
+            ));
         }
     }
     for object in objects {
         if is_server(object) {
-            records.extend(object.ignored_fields());
+            assumptions.extend(object.ignored_fields());
         }
     }
-    if let Ok(written) = stage.written() {
-        let index = ObjectIndex::new(&written);
+    if let Ok(written_manifests) = stage.written() {
+        let index = ObjectIndex::new(&written_manifests);
         for server in &servers {
-            records.extend(roles.assumed_empty_volumes(&index, server));
+            assumptions.extend(roles.assumed_empty_volumes(&index, server));
         }
     }
-    records.extend(image_volume_record(stage, applied, objects, &redis));
-    records
+    assumptions.extend(image_volume_record(stage, applied, objects, &redis));
+    assumptions
 }
 
 fn all_containers(objects: &[Object]) -> impl Iterator<Item = Container<'_>> {
     objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers())
 }
 
-/// Returns the records for the Compose fields that the run ignores in the applications it started.
+/// Returns the assumptions for the Compose fields that the run ignores in the applications it
+/// started.
 fn ignored_application_fields(applied: &Applied, objects: &[Object]) -> Vec<Assumption> {
-    let mut records = Vec::new();
+    let mut assumptions = Vec::new();
     for object in objects {
         if applied.without_program.iter().any(|left_out| left_out.owner == object.key()) {
             continue;
         }
-        for record in object.ignored_fields_of_application() {
-            if record.effect == VerdictEffect::Decides && record.topic == VerdictTopic::Any {
-                let hindering = Assumption { effect: VerdictEffect::Hinders, ..record.clone() };
-                records.push(hindering.about(VerdictTopic::Applications));
+        for assumption in object.ignored_fields_of_application() {
+            // A field that is decisive for the application can explain a failure that involves
+            // applications. It must not void a verdict about Redis alone.
+            if assumption.effect == VerdictEffect::Decides && assumption.topic == VerdictTopic::Any
+            {
+                let hindering = Assumption { effect: VerdictEffect::Hinders, ..assumption.clone() };
+                assumptions.push(hindering.about(VerdictTopic::Applications));
             }
-            records.push(record.in_application());
+            assumptions.push(assumption.in_application());
         }
     }
-    records
+    assumptions
 }
 
-/// Returns a record if Redis can write its data only to a volume that its image declares, and the
-/// run cannot tell whether the real image declares one.
+/// Returns an assumption if Redis can write its data only to a volume that its image declares, and
+/// the run cannot tell whether the real image declares one.
 fn image_volume_record(
     stage: &ScenarioStage,
     applied: &Applied,
     objects: &[Object],
     redis: &RedisUnderTest,
 ) -> Option<Assumption> {
-    let id = &redis.role.server.id;
-    let workload = objects.iter().find(|object| object.key() == id.workload)?;
-    let container = workload.at(&id.pointer)?;
+    let container_id = &redis.role.server.id;
+    let workload = objects.iter().find(|object| object.key() == container_id.workload)?;
+    let container = workload.at(&container_id.pointer)?;
     let image = text(container, "/image");
 
     let has_read_only_root = container["securityContext"]["readOnlyRootFilesystem"] == true;
     let needs_image_volume = has_read_only_root && redis.role.data.volume == Volume::Container;
     let is_assumed = needs_image_volume
-        && id.image.declares_data_volume().is_none()
+        && container_id.image.declares_data_volume().is_none()
         && is_stand_in(stage, applied, image);
     if !is_assumed {
         return None;
@@ -319,8 +343,8 @@ fn image_volume_record(
     ))
 }
 
-/// Returns a record if something else ran in place of the container's image, or if the image is
-/// built locally and may be stale.
+/// Returns an assumption if something else ran in place of the container's image, or if the image
+/// is built locally and may be stale.
 fn image_record(
     stage: &ScenarioStage,
     applied: &Applied,
@@ -337,6 +361,7 @@ fn image_record(
         return Some(Assumption::new(AssumptionKind::StandIn, VerdictEffect::None, image, text));
     }
 
+    // Any other replacement of the image is a program that the user has chosen.
     if applied.stand_ins.contains(image) {
         let effect = if has_server_image(stage, container) {
             VerdictEffect::None
@@ -344,19 +369,19 @@ fn image_record(
             VerdictEffect::Helps
         };
         let text = format!("a program of `images:` in the config file ran in place of {image}");
-        let record = Assumption::new(AssumptionKind::OwnProgram, effect, image, text);
-        return Some(record.about(VerdictTopic::Applications));
+        let assumption = Assumption::new(AssumptionKind::OwnProgram, effect, image, text);
+        return Some(assumption.about(VerdictTopic::Applications));
     }
 
     let is_built = service.is_built() || BuiltImage::from_reference(image).is_some();
     if !is_built || applied.without_program.iter().any(|left_out| left_out.owner == service.key()) {
         return None;
     }
-    let record = stale_image_record(image);
+    let assumption = stale_image_record(image);
     if has_server_image(stage, container) {
-        Some(record)
+        Some(assumption)
     } else {
-        Some(record.about(VerdictTopic::Applications))
+        Some(assumption.about(VerdictTopic::Applications))
     }
 }
 
@@ -366,7 +391,7 @@ fn has_server_image(stage: &ScenarioStage, container: &Container<'_>) -> bool {
     roles.servers().any(|server| server.id.image == container.image())
 }
 
-/// Returns the record for a locally built image, which may be older than its sources.
+/// Returns the assumption for a locally built image, which may be older than its sources.
 fn stale_image_record(image: &str) -> Assumption {
     let name = match BuiltImage::from_reference(image) {
         Some(built) => built.name(),
@@ -384,18 +409,18 @@ fn stale_image_record(image: &str) -> Assumption {
     )
 }
 
-/// Returns the record for a Compose service with a `build`, whose `image` is named like an image
-/// that has a stand-in. The stand-in ran, and the Dockerfile was not used.
+/// Returns the assumption for a Compose service with a `build`, whose `image` is named like an
+/// image that has a stand-in. The stand-in ran, and the Dockerfile was not used.
 fn skipped_dockerfile_record(stage: &ScenarioStage, service: &Object, image: &str) -> Assumption {
     let name = service.written_name();
-    let phrase = format!("without the Dockerfile of {name}");
+    let qualifier = format!("without the Dockerfile of {name}");
     let text = format!(
-        "a stand-in for {image} ran {phrase}; run `docker compose build {name}`, and let the run \
-         use Docker's images"
+        "a stand-in for {image} ran {qualifier}; run `docker compose build {name}`, and let the \
+         run use Docker's images"
     );
     if runs_server(stage, &service.key()) {
         return Assumption::new(AssumptionKind::StandIn, VerdictEffect::Decides, image, text);
     }
-    Assumption::new(AssumptionKind::Caveat, VerdictEffect::Helps, phrase, text)
+    Assumption::new(AssumptionKind::Caveat, VerdictEffect::Helps, qualifier, text)
         .about(VerdictTopic::Applications)
 }

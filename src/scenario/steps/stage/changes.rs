@@ -1,5 +1,9 @@
 //! Finds what a run changed in the manifests, by comparing the objects that it read with those that
 //! it applies.
+//!
+//! Each change becomes an [`Assumption`]: a recorded difference from production. Most have the
+//! effect [`VerdictEffect::Helps`], which means that a pass may depend on the change, and that the
+//! report says so.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind, VerdictEffect},
@@ -10,11 +14,11 @@ use crate::{
 };
 use serde_json::Value;
 
-/// The name of the volume and the folder that the variant `tls` adds.
+/// The name of the volume and the folder that a run adds when it turns TLS on (the variant `tls`).
 const TLS_VOLUME: &str = "redis-conformance-tls";
 const MIN_REPLICAS: &str = "min-replicas-to-write";
-/// Pairs of a part of a field's JSON pointer and the field's name in a report. The first match
-/// wins.
+/// How a report names a changed field. Each entry has a part of the field's JSON pointer, and the
+/// name. The first match wins.
 const FIELDS: [(&str, &str); 10] = [
     ("/spec/replicas", "replica count"),
     ("/storageClassName", "storage class"),
@@ -28,25 +32,28 @@ const FIELDS: [(&str, &str); 10] = [
     ("/lifecycle", "hook"),
 ];
 
-/// Returns an assumption for each Redis setting and each field that differs. A step may apply only
-/// some of the objects.
-pub(super) fn between(read: &ManifestSet, applied: &[Object]) -> Vec<Assumption> {
-    let index = ObjectIndex::new(read);
-    let is_unchanged =
-        |object: &Object| index.get(&object.key()).is_some_and(|known| known.json == object.json);
+/// Returns an assumption for each Redis setting and each field in which the applied objects differ
+/// from the original manifests. `applied` may hold only some of the objects.
+pub(super) fn between(original_manifests: &ManifestSet, applied: &[Object]) -> Vec<Assumption> {
+    let index = ObjectIndex::new(original_manifests);
+    let is_unchanged = |object: &Object| {
+        index.get(&object.key()).is_some_and(|original| original.json == object.json)
+    };
     if applied.iter().all(is_unchanged) {
         return Vec::new();
     }
 
-    let mut changed = read.clone();
-    changed.objects.retain(|known| applied.iter().all(|object| object.key() != known.key()));
-    changed.objects.extend_from_slice(applied);
-    let settings = changed_settings(read, &changed);
+    let mut changed_manifests = original_manifests.clone();
+    changed_manifests
+        .objects
+        .retain(|original| applied.iter().all(|object| object.key() != original.key()));
+    changed_manifests.objects.extend_from_slice(applied);
+    let setting_assumptions = changed_settings(original_manifests, &changed_manifests);
 
-    let mut records = Vec::new();
-    for difference in &read.differences(&changed) {
-        // The records of the settings describe this difference already.
-        if !settings.is_empty() && holds_settings(difference) {
+    let mut assumptions = Vec::new();
+    for difference in &original_manifests.differences(&changed_manifests) {
+        // The assumptions about the settings describe this difference already.
+        if !setting_assumptions.is_empty() && holds_settings(difference) {
             continue;
         }
         let kind =
@@ -55,17 +62,25 @@ pub(super) fn between(read: &ManifestSet, applied: &[Object]) -> Vec<Assumption>
             "" => format!("the run added {}", difference.key),
             field => format!("the run changed {field} of {}", difference.key),
         };
-        records.push(Assumption::new(kind, VerdictEffect::Helps, name_in_report(difference), text));
+        assumptions.push(Assumption::new(
+            kind,
+            VerdictEffect::Helps,
+            name_in_report(difference),
+            text,
+        ));
     }
-    records.extend(settings);
-    records
+    assumptions.extend(setting_assumptions);
+    assumptions
 }
 
-/// Returns an assumption for each object that was created or changed to fit the cluster. The module
-/// `invented` handles the cases in which that can decide a verdict.
+/// Returns an assumption for each object that the run created, or changed to fit the cluster.
+/// `written` has the user's own objects, and `completed` has them after these additions and
+/// changes.
+///
+/// The module `invented` handles the cases in which such an object can decide a verdict.
 pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<Assumption> {
     let written = ObjectIndex::new(written);
-    let mut records = Vec::new();
+    let mut assumptions = Vec::new();
     for object in &completed.objects {
         let original = written.get(&object.key());
         let text = match original {
@@ -75,35 +90,38 @@ pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<A
             }
             Some(_) => continue,
         };
-        records.push(Assumption::harmless(AssumptionKind::Invented, object.subject(), text));
-        records.extend(original.and_then(ignored_runtime_class));
+        assumptions.push(Assumption::harmless(AssumptionKind::Invented, object.subject(), text));
+        assumptions.extend(original.and_then(ignored_runtime_class));
     }
-    records
+    assumptions
 }
 
-/// Returns an assumption if the workload asks for a RuntimeClass, because every pod runs in the
-/// default container runtime.
-fn ignored_runtime_class(written: &Object) -> Option<Assumption> {
-    let workload = Workload::of(written)?;
-    let name = written.str_at(&format!("{}/runtimeClassName", workload.pod_spec()))?;
+/// Returns an assumption if the workload asks for a RuntimeClass. The run ignores that, and starts
+/// every pod in the default container runtime.
+fn ignored_runtime_class(object: &Object) -> Option<Assumption> {
+    let workload = Workload::of(object)?;
+    let name = object.str_at(&format!("{}/runtimeClassName", workload.pod_spec()))?;
     let text = format!(
         "{} asks for the RuntimeClass {name}, and the usual runtime ran in its place",
-        written.subject()
+        object.subject()
     );
-    let record =
+    let assumption =
         Assumption::new(AssumptionKind::Ignored, VerdictEffect::Helps, "`runtimeClassName`", text);
 
     let has_redis =
         workload.containers().any(|container| mentions_redis(&container.image().repository));
-    Some(if has_redis { record } else { record.in_application() })
+    Some(if has_redis { assumption } else { assumption.in_application() })
 }
 
 /// Returns an assumption for each setting of a Redis or a Sentinel that the run changed.
-fn changed_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {
-    let old_roles = Roles::of(read);
-    let new_roles = Roles::of(changed);
+fn changed_settings(
+    original_manifests: &ManifestSet,
+    changed_manifests: &ManifestSet,
+) -> Vec<Assumption> {
+    let old_roles = Roles::of(original_manifests);
+    let new_roles = Roles::of(changed_manifests);
 
-    let mut records = Vec::new();
+    let mut assumptions = Vec::new();
     for server in new_roles.servers() {
         let is_same_container =
             |old: &&Server| old.id.workload == server.id.workload && old.id.name == server.id.name;
@@ -111,30 +129,31 @@ fn changed_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption
 
         for setting in server.config.changed_since(&old_server.config) {
             if setting == MIN_REPLICAS && server.config.value(setting) == Some("0") {
-                records.extend(old_server.config.value(setting).map(min_replicas_turned_off));
+                assumptions.extend(old_server.config.value(setting).map(min_replicas_turned_off));
             } else {
-                records.push(changed_setting(server, setting));
+                assumptions.push(changed_setting(server, setting));
             }
         }
     }
-    records
+    assumptions
 }
 
 fn changed_setting(server: &Server, setting: &str) -> Assumption {
     let is_tls = setting.starts_with("tls-") || (setting == "port" && server.tls.is_some());
-    let subject = match setting {
+    let label = match setting {
         "requirepass" | "masterauth" => "password".to_owned(),
         _ if is_tls => "TLS".to_owned(),
         _ => format!("`{setting}`"),
     };
     let text = format!("the run set `{setting}` of {}", server.id.workload);
-    Assumption::new(AssumptionKind::Added, VerdictEffect::Helps, subject, text)
+    Assumption::new(AssumptionKind::Added, VerdictEffect::Helps, label, text)
 }
 
-fn min_replicas_turned_off(written: &str) -> Assumption {
+/// Returns the assumption for a run that has set `min-replicas-to-write` to 0.
+fn min_replicas_turned_off(written_value: &str) -> Assumption {
     let text = format!(
-        "the run turned `{MIN_REPLICAS} {written}` off: with it, a Redis without replicas refuses \
-         every write"
+        "the run turned `{MIN_REPLICAS} {written_value}` off: with it, a Redis without replicas \
+         refuses every write"
     );
     Assumption::new(
         AssumptionKind::Caveat,
