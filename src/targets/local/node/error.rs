@@ -1,5 +1,5 @@
-//! The errors of entering the node. Each message includes the remedy for this machine, if there is
-//! one.
+//! The errors of entering the node: the isolated process in which the pods of a run are started on
+//! this machine. Each message includes the remedy for this machine, if there is one.
 
 use super::super::status::StartupStage;
 use crate::base::host::{ThisHost, pods::namespaces_remedy};
@@ -71,6 +71,10 @@ pub(super) fn explain(stage: StartupStage, errno: Option<i32>, message: String) 
     }
 }
 
-fn forbidden(what: String) -> EnterError {
-    EnterError::Forbidden { what, remedy: namespaces_remedy(&ThisHost::default()) }
+/// Returns the error for an operation that the kernel refused, with the remedy for this machine.
+fn forbidden(refused_operation: String) -> EnterError {
+    EnterError::Forbidden {
+        what: refused_operation,
+        remedy: namespaces_remedy(&ThisHost::default()),
+    }
 }

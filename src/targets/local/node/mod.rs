@@ -4,8 +4,11 @@
 //! keeper owns the user namespace and the run directory, starts the node, and cleans up after it.
 //! Keeper and node are this same program with a hidden first argument.
 //!
-//! The node is PID 1 of a PID namespace with its own mounts and `/proc`, and the harness runs in
-//! it. However the node ends, the kernel kills everything that it started.
+//! The node is PID 1 of a PID namespace with its own mounts and `/proc`, and the tests run in it.
+//! However the node ends, the kernel kills everything that it started.
+//!
+//! A run directory holds the files of one run, such as its volumes, and a base is a folder that
+//! holds run directories. A run directory is stale if its keeper is gone.
 
 mod error;
 mod trial;
@@ -49,6 +52,14 @@ pub(crate) use trial::trial;
 /// The hidden first argument of a keeper.
 const KEEPER: &str = "__keeper";
 
+/// The purpose for which a keeper is started.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeeperTask {
+    RunNode,
+    /// Only remove stale run directories, and start no node.
+    SweepStale,
+}
+
 /// Runs the internal subcommand that the program's arguments name, and returns its exit code.
 /// Returns `None` if they name none.
 ///
@@ -58,31 +69,32 @@ const KEEPER: &str = "__keeper";
 pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
     let mut arguments = env::args_os().skip(1);
     let subcommand = arguments.next()?;
-    let orders = arguments.next().and_then(|text| text.into_string().ok()).unwrap_or_default();
+    // The meaning of the next argument depends on the subcommand: it is JSON or a path.
+    let operand = arguments.next().and_then(|text| text.into_string().ok()).unwrap_or_default();
     let rest: Vec<_> = arguments.collect();
 
     Some(match subcommand.to_str()? {
-        KEEPER => with_parsed_orders(&orders, |orders| keeper::run(&orders, &rest)),
+        KEEPER => with_parsed_orders(&operand, |parsed| keeper::run(&parsed, &rest)),
         trial::ROLE => trial::enter(),
         NODE_ARGUMENT if rest == [trial::ROLE] => {
-            with_parsed_orders(&orders, |orders| run_as_node(orders, rest, |_| trial::report()))
+            with_parsed_orders(&operand, |parsed| run_as_node(parsed, rest, |_| trial::report()))
         }
-        NODE_ARGUMENT => with_parsed_orders(&orders, |orders| run_as_node(orders, rest, run)),
-        container::INIT => container::init(&orders),
-        container::EXEC => container::exec(&orders),
-        cgroup::PROBE => cgroup::probe(&orders),
-        syncs::SYNCS => syncs::main(&orders, &rest),
+        NODE_ARGUMENT => with_parsed_orders(&operand, |parsed| run_as_node(parsed, rest, run)),
+        container::INIT => container::init(&operand),
+        container::EXEC => container::exec(&operand),
+        cgroup::PROBE => cgroup::probe(&operand),
+        syncs::SYNCS => syncs::main(&operand, &rest),
         _ => return None,
     })
 }
 
 /// Parses the JSON argument of an internal subcommand, and runs the subcommand with it.
 fn with_parsed_orders<T: serde::de::DeserializeOwned>(
-    orders: &str,
+    json: &str,
     subcommand: impl FnOnce(T) -> ExitCode,
 ) -> ExitCode {
-    match serde_json::from_str(orders) {
-        Ok(orders) => subcommand(orders),
+    match serde_json::from_str(json) {
+        Ok(parsed) => subcommand(parsed),
         Err(error) => {
             eprintln!("redis-conformance: this argument is for the program's own use ({error})");
             ExitCode::from(2)
@@ -106,7 +118,7 @@ pub fn enter(arguments: Vec<OsString>) -> Result<ExitCode, EnterError> {
     if facts::nft().is_none() {
         return Err(EnterError::NoProgram { program: "nft", package: "nftables" });
     }
-    through_keeper(&arguments, false)
+    through_keeper(&arguments, KeeperTask::RunNode)
 }
 
 /// Removes the directories that killed runs left behind, and returns their paths.
@@ -117,7 +129,7 @@ pub fn enter(arguments: Vec<OsString>) -> Result<ExitCode, EnterError> {
 pub fn sweep_stale() -> Result<Vec<PathBuf>, EnterError> {
     let stale = list_stale();
     if !stale.is_empty() {
-        through_keeper(&[], true)?;
+        through_keeper(&[], KeeperTask::SweepStale)?;
     }
     Ok(stale.into_iter().filter(|path| !path.exists()).collect())
 }
@@ -185,14 +197,15 @@ pub fn inside() -> bool {
 }
 
 /// Returns a `map_err` callback that names the operation that failed.
-fn failed_while<E: Into<io::Error>>(doing: &'static str) -> impl FnOnce(E) -> EnterError {
-    move |cause| EnterError::Start { doing: doing.to_owned(), cause: cause.into() }
+fn failed_while<E: Into<io::Error>>(operation: &'static str) -> impl FnOnce(E) -> EnterError {
+    move |cause| EnterError::Start { doing: operation.to_owned(), cause: cause.into() }
 }
 
-/// Runs a node with these arguments under a keeper. With `sweep`, runs one keeper for each base
-/// directory instead, only to remove stale run directories.
-fn through_keeper(arguments: &[OsString], sweep: bool) -> Result<ExitCode, EnterError> {
-    let bases = if sweep {
+/// Runs a node with these arguments under a keeper. For [`KeeperTask::SweepStale`], runs one keeper
+/// for each base instead.
+fn through_keeper(arguments: &[OsString], task: KeeperTask) -> Result<ExitCode, EnterError> {
+    let only_sweeps = task == KeeperTask::SweepStale;
+    let bases = if only_sweeps {
         run_directory::bases()
     } else {
         vec![run_directory::base().map_err(EnterError::RunDirectory)?]
@@ -205,7 +218,7 @@ fn through_keeper(arguments: &[OsString], sweep: bool) -> Result<ExitCode, Enter
 
     let mut result = Ok(ExitCode::SUCCESS);
     for base in bases {
-        result = run_keeper(arguments, base, sweep, &signals);
+        result = run_keeper(arguments, base, only_sweeps, &signals);
         if result.is_err() {
             break;
         }
@@ -217,27 +230,29 @@ fn through_keeper(arguments: &[OsString], sweep: bool) -> Result<ExitCode, Enter
 
 /// Starts one keeper and waits for it to exit.
 fn run_keeper(
-    arguments: &[OsString],
+    program_arguments: &[OsString],
     base: PathBuf,
-    sweep: bool,
+    only_sweeps: bool,
     signals: &SigSet,
 ) -> Result<ExitCode, EnterError> {
-    // The keeper reports its progress on the status pipe, and waits for its ID maps on the go pipe.
+    // The keeper reports its progress on the status pipe. On the go pipe it waits for the message
+    // that its uid and gid maps are written.
     let status_pipe = InheritedPipe::from_child().map_err(failed_while("making a pipe"))?;
     let go_pipe = InheritedPipe::towards_child().map_err(failed_while("making a pipe"))?;
-    let orders = KeeperOrders {
+    let keeper_arguments = KeeperOrders {
         status: status_pipe.child_fd(),
         go: go_pipe.child_fd(),
         outer: Pid::this().as_raw(),
         base,
-        sweep,
+        sweep: only_sweeps,
     };
-    let mut keeper = spawn_keeper(&orders, arguments)?;
+    let mut keeper = spawn_keeper(&keeper_arguments, program_arguments)?;
     let mut status_reader = status_pipe.into_our_end();
     let go_writer = go_pipe.into_our_end();
 
-    // The keeper starts nothing before it gets its ID maps.
+    // The keeper starts nothing before it gets its ID maps, so it can still be moved into a scope.
     let keeper_pid = pid_of(&keeper).map_err(failed_while("naming the keeper"))?;
+    // A systemd scope lets the run create cgroups, which a login session may not.
     if let Err(error) = scope::enter(keeper_pid) {
         tracing::warn!("the run gets no scope, so it polls memory limits: {error:#}");
     }
@@ -257,24 +272,27 @@ fn run_keeper(
 
     match (exit_status.code(), exit_status.signal()) {
         (Some(code), _) => Ok(ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX))),
-        (None, Some(signal)) if !sweep => {
+        (None, Some(signal)) if !only_sweeps => {
             // The killed keeper could not clean up, so a new one does.
-            through_keeper(&[], true)?;
+            through_keeper(&[], KeeperTask::SweepStale)?;
             Err(EnterError::KeeperKilled(signal))
         }
         (None, signal) => Err(EnterError::KeeperKilled(signal.unwrap_or(0))),
     }
 }
 
-fn spawn_keeper(orders: &KeeperOrders, arguments: &[OsString]) -> Result<Child, EnterError> {
-    let orders_json = serde_json::to_string(orders).map_err(failed_while("writing orders"))?;
+fn spawn_keeper(
+    keeper_arguments: &KeeperOrders,
+    program_arguments: &[OsString],
+) -> Result<Child, EnterError> {
+    let json = serde_json::to_string(keeper_arguments).map_err(failed_while("writing orders"))?;
     let mut command = Command::new("/proc/self/exe");
-    command.arg(KEEPER).arg(orders_json).args(arguments);
+    command.arg(KEEPER).arg(json).args(program_arguments);
 
     // The keeper gets its own process group, so that a signal from the terminal reaches the node
     // only once, through this process.
     command.process_group(0);
-    if orders.sweep {
+    if keeper_arguments.sweep {
         command.stdout(Stdio::null());
     }
     command.spawn().map_err(failed_while("starting the keeper"))
@@ -291,6 +309,7 @@ fn await_startup(
 ) -> Result<Option<EnterError>, EnterError> {
     loop {
         match status::read_status(status_reader).map_err(failed_while("hearing from the keeper"))? {
+            // The keeper is in its new user namespace, and waits for the ID maps.
             Some(StartupStatus::Unshared) => {}
             Some(StartupStatus::Running) | None => return Ok(None),
             Some(StartupStatus::Failed { stage, errno, message }) => {
@@ -355,43 +374,47 @@ fn ignored_signal_mask() -> Option<u64> {
 
 /// Sets this process up as the node, reports the outcome to the outer process, and calls `run`.
 fn run_as_node(
-    orders: NodeOrders,
-    arguments: Vec<OsString>,
+    node_arguments: NodeOrders,
+    program_arguments: Vec<OsString>,
     run: fn(Vec<OsString>) -> ExitCode,
 ) -> ExitCode {
     name_process(c"conform-node");
     open_files::raise();
-    let mut status_writer = match status::open_inherited(orders.status, true, false) {
-        Ok(writer) => writer,
-        Err(error) => {
-            eprintln!("redis-conformance: the node cannot report: {error}");
-            return ExitCode::FAILURE;
-        }
-    };
+    let for_writing = true;
+    let keep_open = false;
+    let mut status_writer =
+        match status::open_inherited(node_arguments.status, for_writing, keep_open) {
+            Ok(writer) => writer,
+            Err(error) => {
+                eprintln!("redis-conformance: the node cannot report: {error}");
+                return ExitCode::FAILURE;
+            }
+        };
 
     // `/proc` is still the outer one, so the link holds our PID in the outer namespace.
-    let outside = fs::read_link("/proc/self").ok().and_then(|pid| pid.to_str()?.parse().ok());
-    if let Err(failure) = set_up_node(&orders) {
+    let pid_outside_namespace =
+        fs::read_link("/proc/self").ok().and_then(|pid| pid.to_str()?.parse().ok());
+    if let Err(failure) = set_up_node(&node_arguments) {
         status::write_status(&mut status_writer, &failure);
         return ExitCode::FAILURE;
     }
 
     // This cannot fail, because `dispatch` runs once per process.
-    let _ = NODE.set(ThisNode { orders, outer_pid: outside });
+    let _ = NODE.set(ThisNode { orders: node_arguments, outer_pid: pid_outside_namespace });
     status::write_status(&mut status_writer, &StartupStatus::Running);
     drop(status_writer);
-    run(arguments)
+    run(program_arguments)
 }
 
 /// Ties this process to the keeper, and gives it its own session, mounts and `/proc`. The error is
 /// the status to report to the outer process.
-fn set_up_node(orders: &NodeOrders) -> Result<(), StartupStatus> {
+fn set_up_node(node_arguments: &NodeOrders) -> Result<(), StartupStatus> {
     set_pdeathsig(Signal::SIGKILL)
         .map_err(setup_failure(StartupStage::Start, "asking to die with the keeper"))?;
 
     // The keeper may have died before the call above. `/proc` is still the outer one.
-    let keeper_stat = Path::new("/proc").join(orders.keeper.to_string()).join("stat");
-    if read_start_time(&keeper_stat).ok() != Some(orders.keeper_started) {
+    let keeper_stat = Path::new("/proc").join(node_arguments.keeper.to_string()).join("stat");
+    if read_start_time(&keeper_stat).ok() != Some(node_arguments.keeper_started) {
         let error = io::Error::other("the keeper is gone");
         return Err(StartupStatus::failed(StartupStage::Start, "starting the node", &error));
     }
@@ -414,8 +437,11 @@ fn set_up_node(orders: &NodeOrders) -> Result<(), StartupStatus> {
 }
 
 /// Returns a `map_err` callback that turns a failed system call into a status report.
-fn setup_failure(stage: StartupStage, doing: &'static str) -> impl FnOnce(Errno) -> StartupStatus {
-    move |errno| StartupStatus::failed(stage, doing, &io::Error::from(errno))
+fn setup_failure(
+    stage: StartupStage,
+    operation: &'static str,
+) -> impl FnOnce(Errno) -> StartupStatus {
+    move |errno| StartupStatus::failed(stage, operation, &io::Error::from(errno))
 }
 
 /// Returns the start time of a process, which distinguishes it from a later process with the same

@@ -1,9 +1,11 @@
-//! Tests whether the local target works on this machine, for the host checks.
+//! Tests whether pods can run as processes on this machine. The host checks, such as those of
+//! `doctor`, report the result.
 //!
-//! A child process enters the node's namespaces as a real run does. It prints the features that
-//! work there as a JSON [`NamespaceTrial`], which the parent reads.
+//! A child process enters the node, the isolated process in which pods are started, as a real run
+//! does. It prints the features that work there as a JSON [`NamespaceTrial`], which the parent
+//! reads.
 
-use super::{super::runtime::facts, EnterError, through_keeper};
+use super::{super::runtime::facts, EnterError, KeeperTask, through_keeper};
 use crate::base::host::pods::NamespaceTrial;
 use std::{
     io,
@@ -37,9 +39,11 @@ fn run_trial_process() -> Result<NamespaceTrial, String> {
 
 /// The entry point of the trial process. Enters the node, and prints the reason if that fails.
 pub(super) fn enter() -> ExitCode {
-    match through_keeper(&[ROLE.into()], false) {
+    match through_keeper(&[ROLE.into()], KeeperTask::RunNode) {
         Ok(exit_code) => exit_code,
-        Err(EnterError::Forbidden { what, .. }) => print(&NamespaceTrial::Refused { reason: what }),
+        Err(EnterError::Forbidden { what: reason, .. }) => {
+            print(&NamespaceTrial::Refused { reason })
+        }
         Err(other) => print(&NamespaceTrial::Failed { reason: other.to_string() }),
     }
 }

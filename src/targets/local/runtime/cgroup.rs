@@ -1,6 +1,7 @@
 //! Enforces the memory limits of containers with cgroups, v1 or v2.
 //!
-//! The run has one base cgroup. Each container with a memory limit gets a cgroup below it.
+//! The test run has one base cgroup. Each container with a memory limit gets a cgroup below it. The
+//! keeper, the process that cleans up after the run, removes the base.
 
 use super::super::{run_directory::CGROUPS, this_node};
 use std::{
@@ -112,7 +113,7 @@ fn hierarchies(mountinfo: &str, memberships: &str) -> Vec<(PathBuf, PathBuf, Hie
         // A line is `ID PARENT DEVICE ROOT MOUNT_POINT … - TYPE SOURCE OPTIONS`.
         let Some((mount, file_system)) = line.split_once(" - ") else { continue };
         let mount_fields: Vec<&str> = mount.split(' ').collect();
-        let [_, _, _, root, mount_point, ..] = mount_fields[..] else { continue };
+        let [_id, _parent, _device, root, mount_point, ..] = mount_fields[..] else { continue };
         let Some(version) = hierarchy_version(file_system) else { continue };
         let Some(own_cgroup) = own_cgroup(memberships, version) else { continue };
 
@@ -232,6 +233,7 @@ fn try_join(cgroup: &Path) -> Result<(), String> {
 
 /// The entry point of [`PROBE`]. Moves this process into `cgroup`, or prints why it cannot.
 pub(in crate::targets::local) fn probe(cgroup: &str) -> ExitCode {
+    // In `cgroup.procs`, 0 stands for the process that writes it.
     match fs::write(Path::new(cgroup).join("cgroup.procs"), "0") {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -3,7 +3,8 @@
 //!
 //! `__init` starts as PID 1 of the container's PID namespace, inside the pod's namespaces. It sets
 //! up the mounts and then replaces itself with the container's command. `__exec` enters a running
-//! container and replaces itself with another command. Both return only if they fail.
+//! container and replaces itself with another command. Both return only if they fail. They read
+//! their instructions, a [`ContainerPlan`] or an [`ExecPlan`], from a JSON file.
 
 use super::{
     mounts,
@@ -105,7 +106,8 @@ fn prepare_init(plan_file: &Path) -> io::Result<(ContainerPlan, File)> {
     Ok((plan, error_pipe.into()))
 }
 
-/// Separates mounts that the specification makes impossible from failures of the runtime.
+/// Converts the error of a mount. A mount that the container's specification makes impossible is
+/// reported differently from a failure of the runtime.
 fn mount_error(error: io::Error) -> StartError {
     match error.kind() {
         io::ErrorKind::NotADirectory | io::ErrorKind::ReadOnlyFilesystem => {
@@ -118,7 +120,8 @@ fn mount_error(error: io::Error) -> StartError {
 /// Reads the request and creates the file that receives a start error.
 fn prepare_exec(request_file: &Path) -> io::Result<(ExecPlan, File)> {
     let request: ExecPlan = serde_json::from_slice(&fs::read(request_file)?)?;
-    let error_file = File::create(&request.answer)?;
+    let error_path = &request.answer;
+    let error_file = File::create(error_path)?;
     Ok((request, error_file))
 }
 
@@ -138,6 +141,7 @@ fn enter_container(request: &ExecPlan) -> io::Result<ContainerPlan> {
 
 fn join_cgroup(plan: &ContainerPlan) -> io::Result<()> {
     let Some(cgroup) = &plan.cgroup else { return Ok(()) };
+    // In `cgroup.procs`, 0 stands for the process that writes it.
     fs::write(cgroup.join("cgroup.procs"), "0").map_err(|error| {
         io::Error::new(error.kind(), format!("joining {}: {error}", cgroup.display()))
     })

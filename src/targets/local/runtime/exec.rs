@@ -1,7 +1,8 @@
 //! Runs commands in a running container, like `kubectl exec`.
 //!
 //! A command gets the container's namespaces, user, privileges and environment. This file spawns
-//! the hidden subcommand `__exec` (see `container`) and collects its output.
+//! the hidden subcommand `__exec` (see `container`) and collects its output. [`Running`] is the
+//! handle to the container.
 
 use super::{container, plan::ExecPlan, processes, running::Running, start_error::StartError};
 use crate::targets::{Attached, ExecOutput};
@@ -148,6 +149,7 @@ impl Running {
         if self.exit().is_some() {
             return Err(ExecError::NotRunning);
         }
+        // The container must not be frozen while a process is between fork and exec.
         let _blocks_freezing = self.inner.spawn_lock.read().await;
 
         let number = self.inner.exec_count.fetch_add(1, Ordering::Relaxed);

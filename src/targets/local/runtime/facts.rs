@@ -1,4 +1,7 @@
-//! Detects which optional features of the local target work on this machine, by trying them.
+//! Detects which optional features of running pods as local processes work on this machine, by
+//! trying them.
+//!
+//! The features are tried inside the node, the isolated process in which the pods are started.
 
 use super::{super::this_node, cgroup};
 use crate::base::host::{find_program, pods};
@@ -9,7 +12,8 @@ use std::{
     sync::OnceLock,
 };
 
-/// A kind of cgroup hierarchy. The program no longer uses this type.
+/// A kind of cgroup hierarchy. The program no longer uses this type, but it is part of the released
+/// API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CgroupVersion {
     /// The memory controller has its own hierarchy.
@@ -60,7 +64,10 @@ fn try_other_user() -> Result<(), String> {
     }
 
     let file = this_node::run_directory().join("tried-user");
-    let chowned = fs::write(&file, "").and_then(|()| chown(&file, Some(999), Some(1000)));
+    let other_uid = 999;
+    let other_gid = 1000;
+    let chowned =
+        fs::write(&file, "").and_then(|()| chown(&file, Some(other_uid), Some(other_gid)));
     let removed = fs::remove_file(&file);
     chowned.and(removed).map_err(|error| {
         format!(

@@ -1,4 +1,7 @@
-//! Lets a container find the files of its earlier starts, as in Docker.
+//! Lets a restarted container find the files that it wrote before, as in Docker.
+//!
+//! Each start builds a new root file system in a new directory. The folders that the container
+//! writes to are moved to a directory that outlives the start, and are reused from there.
 
 use super::plan::ContainerPlan;
 use std::{
@@ -9,16 +12,17 @@ use std::{
 /// The folders of a container's directory that hold the files which the container writes.
 const WRITABLE_FOLDERS: [&str; 3] = ["root", "local", "upper"];
 
-/// Moves a newly built root from `directory` to `kept`, unless an earlier start left one there.
-/// Then points the plan at the root in `kept`.
+/// Moves a newly built root from `directory` to `kept_directory`, unless an earlier start left one
+/// there. Then points the plan, which lists the container's mounts, at the root in
+/// `kept_directory`.
 pub(super) fn use_kept_root(
     plan: &mut ContainerPlan,
     directory: &Path,
-    kept: &Path,
+    kept_directory: &Path,
 ) -> io::Result<()> {
     for name in WRITABLE_FOLDERS {
         let new_folder = directory.join(name);
-        let kept_folder = kept.join(name);
+        let kept_folder = kept_directory.join(name);
         if new_folder.exists() && !kept_folder.exists() {
             fs::rename(&new_folder, &kept_folder)?;
         }

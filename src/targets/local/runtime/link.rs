@@ -50,6 +50,7 @@ struct VethMacs {
 impl VethMacs {
     /// Derives the addresses from the interface index of the hub's end.
     fn for_index(index: u32) -> Self {
+        // The second byte tells the two ends apart, and the last three come from the index.
         let [_, high, middle, low] = index.to_be_bytes();
         Self {
             hub_end: [0x0a, 0x58, 0, high, middle, low],
@@ -102,7 +103,7 @@ pub(super) async fn add_loopback_address(handle: &Handle, address: Ipv4Addr) -> 
     handle.address().add(LOOPBACK, address.into(), HOST_PREFIX).execute().await.map_err(io_error)
 }
 
-/// Routes the addresses of a range that no pod has to a dead end: a link on which nothing answers.
+/// Routes the unused addresses of a range to a dead end: a link on which nothing answers.
 /// A client that connects to one gets "no route to host" after a second.
 ///
 /// Without a route, the error would arrive during the call of `connect`. Linux then goes on
@@ -141,7 +142,7 @@ pub(super) async fn connect_pod(
     namespaces: &Namespaces,
     index: u32,
     address: Ipv4Addr,
-    node: Ipv4Addr,
+    node_address: Ipv4Addr,
 ) -> io::Result<()> {
     let macs = VethMacs::for_index(index);
     let mut peer = LinkMessageBuilder::<LinkUnspec>::new()
@@ -161,7 +162,7 @@ pub(super) async fn connect_pod(
 
     let hub_side = async {
         add_neighbour(hub, index, address, &macs.pod_end).await?;
-        add_pod_route(hub, index, address, node).await
+        add_pod_route(hub, index, address, node_address).await
     };
     let pod_side = configure_pod_end(pod, address, &macs.hub_end);
     tokio::try_join!(hub_side, pod_side)?;
@@ -208,13 +209,14 @@ pub(super) async fn add_pod_route(
     hub: &Handle,
     index: u32,
     address: Ipv4Addr,
-    node: Ipv4Addr,
+    node_address: Ipv4Addr,
 ) -> io::Result<()> {
-    let message = pod_route(index, address).pref_source(node).build();
+    let message = pod_route(index, address).pref_source(node_address).build();
     hub.route().add(message).replace().execute().await.map_err(io_error)
 }
 
-/// Routes an address to the dead end (see [`route_to_dead_end`]) whenever no pod has it.
+/// Adds a fallback route to the dead end (see [`route_to_dead_end`]) for one address. It applies
+/// whenever no pod has that address.
 pub(super) async fn reserve_address(hub: &Handle, address: Ipv4Addr) -> io::Result<()> {
     let message = pod_route(DEAD_END, address).priority(FALLBACK_METRIC).build();
     hub.route().add(message).replace().execute().await.map_err(io_error)

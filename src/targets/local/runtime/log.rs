@@ -22,11 +22,11 @@ use tokio_util::io::StreamReader;
 /// Like the kubelet's `containerLogMaxSize`. A log of this size is moved to `<log>.1`, replacing
 /// the previous one.
 const LIMIT_BYTES: u64 = 10 << 20;
-/// The most that is read from the pipe at once.
+/// The most that is read from the pipe at once. Such a piece of output is called a page.
 const PAGE_BYTES: usize = 4096;
 /// The size of the buffers for writing and following a log.
 const CHUNK_BYTES: usize = 16 << 10;
-/// The pause after each full page that reports a refused login.
+/// The pause after each full page in which Redis logs a refused login.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Spawns a task that appends the pipe's output to `log` until all writers have closed the pipe.
@@ -39,10 +39,10 @@ pub(super) fn spawn_writer(
     let pages = stream::try_unfold(Receiver::from_owned_fd(pipe)?, next_page).fuse();
     let mut output = Box::pin(StreamReader::new(pages));
     let log = log.to_owned();
-    let (written, changes) = watch::channel(());
+    let (write_notifier, changes) = watch::channel(());
 
     let task = tokio::spawn(async move {
-        if let Err(error) = append_to_log(&mut output, &log, LIMIT_BYTES, &written).await {
+        if let Err(error) = append_to_log(&mut output, &log, LIMIT_BYTES, &write_notifier).await {
             tracing::warn!(%error, log = %log.display(), "container output is lost");
             // Keep reading, so that a full disk does not block the container.
             let mut sink = tokio::io::sink();
@@ -143,13 +143,13 @@ async fn open_with_size(log: &Path) -> io::Result<(File, u64)> {
     Ok((file, size))
 }
 
-/// Appends all of `output` to `log`, and rotates the log whenever it reaches `limit` bytes.
-/// Notifies `written` after each write.
+/// Appends all of `output` to `log`, and rotates the log whenever it reaches `limit` bytes. Sends
+/// on `write_notifier` after each write.
 async fn append_to_log(
     output: &mut (impl AsyncRead + Unpin),
     log: &Path,
     limit: u64,
-    written: &watch::Sender<()>,
+    write_notifier: &watch::Sender<()>,
 ) -> io::Result<()> {
     let (mut file, mut size) = open_with_size(log).await?;
     let mut buffer = vec![0; CHUNK_BYTES];
@@ -161,7 +161,7 @@ async fn append_to_log(
 
         file.write_all(&buffer[..count]).await?;
         file.flush().await?;
-        written.send_replace(());
+        write_notifier.send_replace(());
 
         size += count as u64;
         if size >= limit {

@@ -1,4 +1,7 @@
 //! Measures the memory of a container that has no cgroup, from the container's own `/proc`.
+//!
+//! This lets the run enforce a memory limit by polling. The node is the process that starts the
+//! containers and the commands that join them.
 
 use crate::targets::capacity::parse_memory_field;
 use std::{
@@ -12,7 +15,7 @@ pub(super) fn exceeds(pid: i32, limit: u64) -> bool {
     let processes = process_directories(pid);
     let page_tables = total_bytes(&processes, "status", "VmPTE:");
 
-    // This estimate is cheap, but counts the pages that a fork shares twice.
+    // This estimate is cheap, but it counts a page twice if a forked process shares it.
     let upper_bound = page_tables + total_bytes(&processes, "status", "RssAnon:");
     if upper_bound <= limit {
         return false;

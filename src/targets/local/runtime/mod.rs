@@ -1,6 +1,7 @@
 //! Namespaces, networks and processes of the local target; it knows no Kubernetes object.
 //!
-//! This is the container runtime. `control`, which plays Kubernetes, uses it through three types:
+//! The local target runs pods as processes on this machine, and this is its container runtime. The
+//! module `control`, which does the work of Kubernetes, uses it through three types:
 //! one [`Network`] per cluster, one [`Sandbox`] per pod and one [`Running`] per container.
 
 pub(super) mod cgroup;

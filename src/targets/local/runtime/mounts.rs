@@ -1,7 +1,9 @@
 //! Sets up the mounts of a container.
 //!
 //! This runs in the container's first process, in its own mount namespace, before that process
-//! becomes the command. `root` has prepared the files on disk and the [`ContainerPlan`].
+//! becomes the command. The module `root` has prepared the files on disk and the [`ContainerPlan`].
+//!
+//! A kept root is one that is reused when the container restarts, so that its files survive.
 
 use super::{
     Mount,
@@ -24,8 +26,8 @@ use std::{
 const NONE: Option<&str> = None;
 /// The options that container engines use for `/dev/shm`.
 const SHARED_MEMORY_OPTIONS: &str = "mode=1777,size=65536k";
-/// The entries of `/proc` that can change the machine. An identity-mapped root would pass their
-/// owner checks, so they are made read-only.
+/// The entries of `/proc` that can change the machine. If the container's root is the machine's
+/// root, it would pass their owner checks, so they are made read-only.
 const PROC_READ_ONLY: [&str; 5] = ["sys", "bus", "fs", "irq", "sysrq-trigger"];
 /// The entries of `/proc` that expose the machine, and are therefore hidden.
 const PROC_MASKED: [&str; 5] = ["kcore", "keys", "timer_list", "sched_debug", "kmsg"];
@@ -66,6 +68,7 @@ pub(super) fn enter(plan: &ContainerPlan) -> io::Result<()> {
     create_working_directory(&plan.spec.directory)?;
     if plan.spec.root.read_only {
         remount_read_only(Path::new("/"))?;
+        // Without an image, `/usr/local` is a writable mount of its own.
         if plan.overlay.is_none() {
             remount_read_only(Path::new("/usr/local"))?;
         }
@@ -76,12 +79,13 @@ pub(super) fn enter(plan: &ContainerPlan) -> io::Result<()> {
 /// Turns the plan's root into a mount point, with the image's files if there is an image.
 fn mount_root(plan: &ContainerPlan) -> io::Result<()> {
     let root = &plan.root;
-    let Some(overlay) = &plan.overlay else { return bind(root, root, false) };
+    let Some(overlay) = &plan.overlay else { return bind_writable(root, root) };
 
     // Only a new root gets its directories restored. A kept one has the container's own changes,
     // and its links may lead out of it.
     let is_first_start = !overlay.upper.join("files").exists() && is_empty_directory(root)?;
-    mount_image(overlay, root, plan.spec.root.kept.is_some())?;
+    let is_kept = plan.spec.root.kept.is_some();
+    mount_image(overlay, root, is_kept)?;
     create_system_directories(root)?;
     if is_first_start {
         restore_directories(overlay, root)?;
@@ -103,7 +107,7 @@ fn mount_image(overlay: &OverlayLayers, root: &Path, is_kept: bool) -> io::Resul
 
     let holds_earlier_copy = !is_empty_directory(root)?;
     if holds_earlier_copy {
-        return bind(root, root, false);
+        return bind_writable(root, root);
     }
 
     let Err(error) = mount_overlay(lower, upper, root) else { return Ok(()) };
@@ -160,7 +164,7 @@ fn mount_copy(image: &Path, root: &Path) -> io::Result<()> {
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         return Err(io::Error::other(format!("copying the image for a container: {stderr}")));
     }
-    bind(root, root, false)
+    bind_writable(root, root)
 }
 
 /// Makes sure that an image has `/run`, and real directories at `/dev`, `/proc` and `/sys`.
@@ -247,7 +251,7 @@ fn move_volumes_into_place(volumes: &[Mount]) -> io::Result<()> {
 fn keep_writable(directories: &[PathBuf]) -> io::Result<()> {
     for directory in directories {
         fs::create_dir_all(directory)?;
-        bind(directory, directory, false)?;
+        bind_writable(directory, directory)?;
     }
     Ok(())
 }
@@ -259,6 +263,16 @@ fn create_working_directory(directory: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         other => other.map_err(context(action)),
     }
+}
+
+fn bind_writable(source: &Path, target: &Path) -> io::Result<()> {
+    let read_only = false;
+    bind(source, target, read_only)
+}
+
+fn bind_read_only(source: &Path, target: &Path) -> io::Result<()> {
+    let read_only = true;
+    bind(source, target, read_only)
 }
 
 /// Bind-mounts `source` at `target`. The bind is recursive, because the kernel locks the machine's
@@ -323,7 +337,7 @@ fn mount_dev(dev: &Path) -> io::Result<()> {
     for name in ["null", "zero", "full", "random", "urandom", "tty"] {
         let target = dev.join(name);
         fs::File::create(&target).map_err(context("making a device"))?;
-        bind(&Path::new("/dev").join(name), &target, false)?;
+        bind_writable(&Path::new("/dev").join(name), &target)?;
     }
 
     for (name, link_target) in [
@@ -357,14 +371,14 @@ fn mount_proc(proc: &Path) -> io::Result<()> {
     for name in PROC_READ_ONLY {
         let path = proc.join(name);
         if path.exists() {
-            bind(&path, &path, true)?;
+            bind_read_only(&path, &path)?;
         }
     }
 
     for name in PROC_MASKED {
         let path = proc.join(name);
         if path.exists() {
-            bind(Path::new("/dev/null"), &path, false)?;
+            bind_writable(Path::new("/dev/null"), &path)?;
         }
     }
     Ok(())
@@ -374,7 +388,7 @@ fn mount_sys(sys: &Path) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC | MsFlags::MS_RDONLY;
     match mount(Some("sysfs"), sys, Some("sysfs"), flags, NONE) {
         // If the machine hides parts of its `/sys`, the kernel refuses a new one.
-        Err(nix::errno::Errno::EPERM) => bind(Path::new("/sys"), sys, true),
+        Err(nix::errno::Errno::EPERM) => bind_read_only(Path::new("/sys"), sys),
         other => other.map_err(context("mounting /sys")),
     }
 }

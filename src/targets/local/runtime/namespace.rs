@@ -15,7 +15,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// A set of namespaces, kept alive by their open descriptors.
 #[derive(Clone, Debug)]
 pub(super) struct Namespaces {
-    /// The network namespace comes first.
+    /// The namespaces. The network namespace comes first.
     members: Arc<Vec<OpenNamespace>>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Its centre is the hub, a network namespace to which every pod is connected. The hub routes
 //! between the pods, runs the DNS resolver, and holds the nftables rules for Services, network
-//! policies and cut links.
+//! policies and cut links. A cut link is a simulated fault that drops packets between two pods.
 
 use super::{
     Isolation, Names, ServiceRule,
@@ -59,7 +59,8 @@ struct AddressPool {
     taken: BTreeSet<Ipv4Addr>,
     /// The last two bytes of the address that was allocated last.
     last_suffix: u16,
-    /// The addresses of the host of Compose containers, besides its gateway.
+    /// The further addresses at which Compose containers reach their host, besides
+    /// [`HOST_GATEWAY`].
     host_addresses: BTreeSet<Ipv4Addr>,
 }
 
@@ -97,8 +98,8 @@ impl Network {
         link::route_to_dead_end(&netlink, pod_range, pod_prefix)
             .await
             .map_err(|error| network_error("making the link that leads nowhere", name, error))?;
-        // Send only one ARP request on that link. It times out after a second, which is as long as
-        // a connection attempt waits before it retries.
+        // Send only one ARP request on that dead-end link. It times out after a second, which is as
+        // long as a connection attempt waits before it retries.
         hub.inside(|| set_sysctls(&[("net/ipv4/neigh/nowhere/mcast_solicit", "1")]))
             .await
             .map_err(|error| network_error("setting it up", name, error))?;
@@ -163,9 +164,9 @@ impl Network {
     /// [`TargetError::Broken`] if `nft` rejects the rules.
     pub(in crate::targets::local) async fn set_cuts(
         &self,
-        ways: &LossByAddressPair,
+        losses: &LossByAddressPair,
     ) -> Result<(), TargetError> {
-        self.load_rules("cutting links", links::drop_packets_script("cuts", ways)).await
+        self.load_rules("cutting links", links::drop_packets_script("cuts", losses)).await
     }
 
     /// Replaces the rules of all network policies. They apply to connections from now on.
@@ -211,8 +212,8 @@ impl Network {
     ///
     /// # Errors
     /// The same as for [`TcpStream::connect`].
-    pub async fn dial(&self, to: SocketAddr) -> io::Result<TcpStream> {
-        dial(&self.hub, to).await
+    pub async fn dial(&self, destination: SocketAddr) -> io::Result<TcpStream> {
+        dial(&self.hub, destination).await
     }
 
     pub(super) fn netlink(&self) -> &rtnetlink::Handle {
@@ -300,9 +301,9 @@ fn network_error(action: &str, network_name: &str, error: io::Error) -> TargetEr
 
 /// Connects from inside the namespaces `from`. Only the socket needs to be created there, because a
 /// socket stays in its network namespace.
-pub(super) async fn dial(from: &Namespaces, to: SocketAddr) -> io::Result<TcpStream> {
+pub(super) async fn dial(from: &Namespaces, destination: SocketAddr) -> io::Result<TcpStream> {
     let create_socket =
-        move || if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+        move || if destination.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
     let socket = from.inside(create_socket).await?;
-    socket.connect(to).await
+    socket.connect(destination).await
 }

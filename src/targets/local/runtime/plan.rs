@@ -1,6 +1,7 @@
 //! The instructions for the processes that start or join a container.
 //!
-//! The node writes them as JSON files into the container's directory, and `container` reads them.
+//! The node, the process that starts the containers, writes them as JSON files into the container's
+//! directory. The new process reads them in the module `container`.
 
 use super::{ContainerSpec, Mount};
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,8 @@ pub(super) struct ContainerPlan {
     pub(super) binds: Vec<Mount>,
     /// The requested container. The targets of its mounts have no leading slash either.
     pub(super) spec: ContainerSpec,
-    /// Whether to set supplementary groups, which is impossible if the node has only one user.
+    /// Whether to set supplementary groups. That is impossible if the node's user namespace maps
+    /// only one user.
     pub(super) set_groups: bool,
     /// The container's cgroup, if it has one.
     pub(super) cgroup: Option<PathBuf>,

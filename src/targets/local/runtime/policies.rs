@@ -1,6 +1,7 @@
-//! Translates network policies into nftables rules.
+//! Translates Kubernetes network policies into nftables rules, for pods that run on this machine.
 //!
-//! The rules have their own table, so they change independently of Services and cut links.
+//! The rules have their own table, so they change independently of the rules for Services and for
+//! simulated network faults.
 
 pub use crate::manifest::network_policy::Direction;
 use crate::targets::links::delete_table_script;
@@ -115,6 +116,7 @@ pub(super) fn rules(table: &str, isolations: &[Isolation], node: Ipv4Addr) -> St
     }
     let _ = writeln!(rules, "table inet {table} {{");
 
+    // Each isolation gets a chain of its own.
     let mut ingress_jumps = Vec::new();
     let mut egress_jumps = Vec::new();
     for (number, isolation) in isolations.iter().enumerate() {
@@ -126,6 +128,8 @@ pub(super) fn rules(table: &str, isolations: &[Isolation], node: Ipv4Addr) -> St
         }
     }
 
+    // The chain `judge` sends a new connection to the chain of its source, then to that of its
+    // destination.
     let dispatch = dispatch_rule("saddr", &egress_jumps) + &dispatch_rule("daddr", &ingress_jumps);
     let _ = writeln!(
         rules,

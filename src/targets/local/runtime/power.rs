@@ -1,7 +1,8 @@
-//! The node's side of a simulated power loss.
+//! Simulates the data loss of a power failure on a volume, with the help of a tracer process.
 //!
-//! It starts the tracer process (see `syncs`), which discards a volume's unsynced data once the
-//! traced processes have ended, and turns the tracer's reports into the state of a [`Disk`].
+//! The tracer (see `syncs`) follows the syncs of some processes, and discards the volume's unsynced
+//! data once they have ended. This file starts the tracer, and turns its reports into the state of
+//! a [`Disk`].
 
 use super::syncs::{SYNCS, TracerReport};
 use crate::targets::Disk;
@@ -57,16 +58,17 @@ async fn follow_tracer(
     sender: watch::Sender<Disk>,
 ) {
     let mut stdin = tracer.stdin.take();
-    let hold = sender.borrow().hold.clone();
+    let hold_request = sender.borrow().hold.clone();
     let _killed_when_dropped = tracer;
 
+    // `dropped` is set by the last report: the number of discarded bytes, or an error.
     while sender.borrow().dropped.is_none() {
         tokio::select! {
             line = lines.next_line() => {
                 sender.send_modify(|disk| apply_report(disk, parse_report(line)));
             }
-            // Once its standard input is closed, the tracer holds every further sync.
-            () = hold.notified() => drop(stdin.take()),
+            // Once its standard input is closed, the tracer blocks every further sync.
+            () = hold_request.notified() => drop(stdin.take()),
             () = sender.closed() => return,
         }
     }

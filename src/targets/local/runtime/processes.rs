@@ -1,4 +1,5 @@
-//! Lists the processes of a container from the node's `/proc`, and freezes, thaws or kills them.
+//! Lists the processes of a container from `/proc`, and freezes, thaws or kills them. This runs in
+//! the node, the process that starts the containers and sees all their processes.
 //!
 //! A container is identified by its PID namespace. The process states are those of `proc(5)`: `T`
 //! is stopped, `t` stopped by a tracer, `D` in uninterruptible sleep, `Z` a zombie and `X` dead.
@@ -66,6 +67,7 @@ fn parse_stat(stat: &str) -> Option<ProcessInfo> {
     // The name may contain anything, even parentheses.
     let (head, after_name) = stat.rsplit_once(')')?;
     let (pid, name) = head.split_once('(')?;
+    // The indexes count from the state, which is field 3 in `proc(5)`.
     let fields: Vec<_> = after_name.split_whitespace().collect();
     Some(ProcessInfo {
         pid: pid.trim().parse().ok()?,
@@ -208,6 +210,7 @@ async fn repeat_until_none_left(
     mut signal_remaining: impl FnMut() -> io::Result<Vec<ProcessInfo>>,
 ) -> Result<(), FreezeError> {
     let observe = || std::future::ready(ready_if_empty(signal_remaining()));
+    // `met` polls until `observe` returns `Look::Ready`.
     Until::within(SIGNAL_TIMEOUT).every(POLL_INTERVAL).met(goal, observe).await
 }
 

@@ -1,5 +1,5 @@
-//! The cluster's DNS server. It answers from [`Names`] over UDP and TCP, and never forwards a
-//! query.
+//! The DNS server of the cluster that is simulated on this machine. It answers from the records in
+//! [`Names`] over UDP and TCP, and never forwards a query.
 
 use super::{Names, namespace::Namespaces};
 use simple_dns::{
@@ -19,7 +19,8 @@ use tokio::{
     task::JoinSet,
 };
 
-/// The same as in a real cluster. No client here caches longer.
+/// The time to live of each record, which is the same as in a real cluster. No client here caches
+/// longer.
 const TTL_SECONDS: u32 = 5;
 /// The largest UDP reply without EDNS, in bytes.
 const UDP_LIMIT: usize = 512;
@@ -36,13 +37,14 @@ type SharedNames = Arc<RwLock<Arc<Names>>>;
 /// A runtime with one thread that serves the resolvers of all clusters, and nothing else.
 ///
 /// Redis and Sentinel block while they look a name up, and a Sentinel that has stalled for two
-/// seconds takes part in nothing for thirty. The threads that all other tasks share may be busy for
-/// that long.
+/// seconds takes part in nothing for thirty seconds. The threads that all other tasks share may be
+/// busy for long enough to cause that.
 static RESOLVER_RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     Builder::new_multi_thread().worker_threads(1).thread_name("resolver").enable_all().build()
 });
 
-/// Serves `names` at `address` in the hub, until the returned tasks are dropped.
+/// Serves `names` at `address` until the returned tasks are dropped. `hub` is the network namespace
+/// to which all pods are connected.
 pub(super) async fn start(
     hub: &Namespaces,
     address: SocketAddr,
@@ -85,7 +87,8 @@ async fn serve_udp(socket: UdpSocket, names: SharedNames) {
         rotation += 1;
 
         let query = &buffer[..length];
-        let Some(reply) = answer(query, &snapshot(&names), rotation, true) else { continue };
+        let is_udp = true;
+        let Some(reply) = answer(query, &snapshot(&names), rotation, is_udp) else { continue };
         if let Err(error) = socket.send_to(&reply, from).await {
             tracing::debug!(%error, %from, "an answer of the resolver was not taken");
         }
@@ -117,7 +120,8 @@ async fn serve_tcp_client(mut stream: TcpStream, names: SharedNames) {
         }
 
         rotation += 1;
-        let Some(reply) = answer(&query, &snapshot(&names), rotation, false) else { return };
+        let is_udp = false;
+        let Some(reply) = answer(&query, &snapshot(&names), rotation, is_udp) else { return };
 
         let Ok(reply_length) = u16::try_from(reply.len()) else { return };
         let mut message = reply_length.to_be_bytes().to_vec();

@@ -66,7 +66,8 @@ const DEFAULT_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost 
 
 /// Lays out the root in `directory`, and returns the plan for entering it.
 ///
-/// `has_many_users` is `false` if the node has only one user id. That user then owns every file.
+/// `has_many_users` is `false` if the user namespace maps only one user id. That user then owns
+/// every file.
 pub(super) fn build(
     mut spec: ContainerSpec,
     directory: &Path,
@@ -78,6 +79,7 @@ pub(super) fn build(
 
     let mut overlay = None;
     let mut binds = Vec::new();
+    // `lower` is the unpacked image, if the container has one.
     match spec.root.lower.take() {
         Some(image) => overlay = Some(prepare_overlay(&mut spec, image, directory)?),
         None => {
@@ -340,6 +342,7 @@ fn install_programs(
 
         let directory_mount = program_directory_mount(&program, spec);
         let directory = directory_mount.as_ref().map(|mount| mount.source.as_path());
+        // A Python script needs its virtual environment at the original path.
         let python_folders = virtual_env::folders_for(&program, directory);
 
         if !is_runnable_by_all(directory, &program)? {
@@ -395,10 +398,10 @@ fn copy_program(
 /// Mounts folders of this machine at their own paths, unless the container sees them there already.
 fn share_at_same_paths(
     layout: &RootLayout,
-    folders: Vec<PathBuf>,
+    machine_folders: Vec<PathBuf>,
     binds: &mut Vec<Mount>,
 ) -> io::Result<()> {
-    for folder in folders {
+    for folder in machine_folders {
         let target = below_root(&folder);
         let is_mounted = binds.iter().any(|bind| target.starts_with(&bind.target));
         if is_in_system_directory(&target) || is_mounted {
@@ -445,6 +448,7 @@ fn program_directory_mount(program: &Path, spec: &ContainerSpec) -> Option<Mount
     let relative = below_root(directory);
     let depth = relative.components().count();
     let top_level = relative.components().next()?.as_os_str().to_str()?;
+    // `/opt/redis` may be mounted, but neither `/opt` nor `/home/user`.
     let min_depth = if COMMON_DIRECTORIES.contains(&top_level) { 3 } else { 2 };
     if depth < min_depth || relative.starts_with("usr/local") {
         return None;

@@ -1,7 +1,8 @@
 //! Starts a container's main process and manages it: waiting, signals, freezing and cleanup.
 //!
-//! The node prepares the container's directory and spawns the hidden subcommand `__init` (see
-//! `container`), which becomes the container's command. [`Running`] is the handle to that process.
+//! This runs in the node, the isolated process that starts all containers. It prepares the
+//! container's directory and spawns the hidden subcommand `__init` (see `container`), which becomes
+//! the container's command. [`Running`] is the handle to that process.
 
 use super::{
     super::{run_directory::remove_cgroup, this_node},
@@ -113,28 +114,31 @@ fn safe_file_name(name: &str) -> String {
 /// has a memory limit that this machine can enforce.
 fn prepare(spec: ContainerSpec, id: &str, directory: &Path) -> io::Result<Option<Cgroup>> {
     fs::create_dir_all(directory)?;
-    let facts = super::facts();
+    let machine_features = super::facts();
     let cgroup = match spec.memory {
-        Some(limit) if facts.memory_limit.is_ok() => Some(Cgroup::create(id, limit)?),
+        Some(limit) if machine_features.memory_limit.is_ok() => Some(Cgroup::create(id, limit)?),
         _ => None,
     };
     if let Some(parent) = spec.log.parent() {
         fs::create_dir_all(parent)?;
     }
 
-    let has_many_users = facts.run_as_user.is_ok();
+    let has_many_users = machine_features.run_as_user.is_ok();
     let cgroup_path = cgroup.as_ref().map(Cgroup::path);
     let mut plan = root::build(spec, directory, has_many_users, cgroup_path)?;
-    if let Some(folder) = plan.spec.root.kept.clone() {
-        kept_root::use_kept_root(&mut plan, directory, &folder)?;
+    // Reuse the files of an earlier start, if they are to survive a restart.
+    if let Some(kept_directory) = plan.spec.root.kept.clone() {
+        kept_root::use_kept_root(&mut plan, directory, &kept_directory)?;
     }
 
     fs::write(directory.join("plan.json"), serde_json::to_vec(&plan)?)?;
+    // This folder will hold the files of the commands that are run in the container.
     fs::create_dir_all(directory.join("joining"))?;
     Ok(cgroup)
 }
 
-/// Separates a root that the specification makes impossible from a failure of the runtime.
+/// Converts an error in preparing the root. A root that the container's specification makes
+/// impossible is reported differently from a failure of the runtime.
 fn preparation_error(error: io::Error) -> StartError {
     if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
         StartError::Impossible(error.to_string())
@@ -248,6 +252,7 @@ fn watch_exit(
 fn exit_from_status(status: Option<ExitStatus>, cgroup: Option<&Cgroup>) -> Exit {
     let signal = status.and_then(|status| status.signal());
     let own_code = status.and_then(|status| status.code());
+    // As in a shell, death by a signal is reported as 128 plus the signal's number.
     let code = own_code.unwrap_or_else(|| 128 + signal.unwrap_or(0));
 
     let was_killed = signal == Some(Signal::SIGKILL as i32);
@@ -273,7 +278,8 @@ async fn clean_up(directory: &Path, cgroup: Option<&Cgroup>) -> io::Result<()> {
 
     tokio::task::spawn_blocking(move || {
         if let Err(error) = fs::remove_dir_all(&trashed) {
-            // The keeper process removes the whole run directory, and reports it if it cannot.
+            // The keeper, the process that cleans up after the run, removes the whole run
+            // directory. It reports the error if it cannot.
             tracing::warn!(%error, path = %trashed.display(), "left to the keeper");
         }
     });

@@ -1,4 +1,6 @@
 //! A pod's sandbox: its network, UTS and IPC namespaces and its address, shared by its containers.
+//!
+//! A veth pair connects the sandbox to the hub, the network namespace that routes between all pods.
 
 use super::{
     ContainerSpec, Network, Running, link,
@@ -70,15 +72,22 @@ impl Sandbox {
         if is_fixed_address {
             link::reserve_address(network.netlink(), address).await?;
         }
-        let index = network.allocate_link_index();
-        link::connect_pod(network.netlink(), &netlink, &namespaces, index, address, Network::NODE)
-            .await?;
+        let link_index = network.allocate_link_index();
+        link::connect_pod(
+            network.netlink(),
+            &netlink,
+            &namespaces,
+            link_index,
+            address,
+            Network::NODE,
+        )
+        .await?;
 
         Ok(Self {
             network: Arc::clone(network),
             namespaces,
             address,
-            link_index: index,
+            link_index,
             removed: AtomicBool::new(false),
         })
     }
@@ -93,8 +102,8 @@ impl Sandbox {
     ///
     /// # Errors
     /// The same as for [`TcpStream::connect`].
-    pub async fn dial(&self, to: SocketAddr) -> io::Result<TcpStream> {
-        network::dial(&self.namespaces, to).await
+    pub async fn dial(&self, destination: SocketAddr) -> io::Result<TcpStream> {
+        network::dial(&self.namespaces, destination).await
     }
 
     /// Starts a container, and returns once its process runs the command.
