@@ -1,5 +1,8 @@
-//! The real side of the differential test: kube-apiserver with etcd, on loopback and without
-//! controllers. Requests are sent with curl.
+//! The real side of the differential test, which sends the same requests to the simulated API
+//! server of the local target and to a real one, and compares the answers.
+//!
+//! This file runs kube-apiserver with etcd, on loopback and without controllers. Requests are sent
+//! with curl. Each answer is reduced to one line of text for the comparison.
 
 use super::{
     super::{
@@ -110,8 +113,8 @@ impl RealApiServer {
 
     /// Creates the objects that the cases need, and waits until their quotas are enforced.
     async fn prepare(&mut self, cases: &DifferentialCases) {
-        // Admission reads quotas from a cache. This extra quota gets its status last, so all others
-        // are enforced once it is.
+        // Admission reads quotas from a cache, so a new quota is not enforced at once. This extra
+        // quota gets its status last. Once it is enforced, all the others are too.
         let namespace =
             json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "last" } });
         let metadata = json!({ "name": "last", "namespace": "last" });
@@ -126,6 +129,7 @@ impl RealApiServer {
         answers::prepare(self, cases);
         answers::initialize_quota_status(self, &quota);
 
+        // The extra quota allows no Secret, so it is enforced once a Secret is refused.
         let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata });
         let dry_run = format!("{}?fieldManager=test&dryRun=All", object_path(&secret));
         self.wait_for("exceeded quota", "PATCH", &dry_run, &secret).await;
@@ -140,7 +144,8 @@ impl RealApiServer {
         output.unwrap_or_else(|error| panic!("{program}: {error}; run: ci/bootstrap --all"))
     }
 
-    /// Starts a server process. It ends with the test's thread, even if that is killed.
+    /// Starts a server process. The process ends with the test's thread, even if the test is
+    /// killed.
     fn spawn(&mut self, program: &str, arguments: &str) {
         let file = Path::new(PROGRAM_FOLDER).join(program);
         assert!(file.exists(), "{} is missing; run: ci/bootstrap --api-server", file.display());
@@ -218,7 +223,8 @@ impl RealApiServer {
         output.status.success()
     }
 
-    /// Turns the `Status` with which the server refused a request into an answer line.
+    /// Turns the `Status` with which the server refused a request into the line that the test
+    /// compares. A request with `is_mistake` is invalid on purpose.
     fn describe_refusal(&self, request: &ApplyRequest, status: &Value) -> String {
         match json::number(status, "/code") {
             Some(FORBIDDEN) => {

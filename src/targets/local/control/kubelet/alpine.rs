@@ -1,7 +1,8 @@
 //! Gives a container with an Alpine or BusyBox image the shell and tools of BusyBox.
 //!
-//! This applies when the image is not unpacked, and programs of this machine stand in for it. If
-//! this machine has no BusyBox, the command is changed to imitate how its shell starts a server.
+//! The kubelet of the local target needs this when it has not unpacked the real image, and programs
+//! of this machine stand in for it. If this machine has no BusyBox, the command is changed to
+//! imitate how BusyBox's shell starts a server.
 
 use super::super::{
     super::runtime::{ContainerSpec, Mount},
@@ -16,7 +17,7 @@ use crate::{
 use serde_json::Value;
 use std::{io, path::Path};
 
-/// Changes the container's spec to use BusyBox, if its image would.
+/// Changes the container's spec to use BusyBox, if the real image would use it.
 pub(super) fn adapt(
     spec: &mut ContainerSpec,
     store: &ClusterStore,
@@ -24,33 +25,42 @@ pub(super) fn adapt(
     container: &Value,
 ) -> io::Result<()> {
     let image = ImageRef::parse(text(container, "/image"));
-    let is_known_alpine = image.is_alpine() && image.family().is_some();
+    let has_known_vendor = image.family().is_some();
+    let is_known_alpine = image.is_alpine() && has_known_vendor;
     let runs_on_busybox = is_known_alpine || shell::is_busybox(&image);
     let has_unpacked_image = spec.root.lower.is_some();
     if has_unpacked_image || !runs_on_busybox {
         return Ok(());
     }
 
-    let Some(installed) = shell::applets().get("sh") else {
+    // `applets` maps each tool of this machine's BusyBox to the path of that BusyBox.
+    let Some(installed_busybox) = shell::applets().get("sh") else {
         exec_last_command(&mut spec.command);
         return Ok(());
     };
-    let replaced = replaced_tools(store, pod, container).unwrap_or_default();
-    let busybox = if replaced.is_empty() {
-        installed.clone()
+    let tools_of_machine = replaced_tools(store, pod, container).unwrap_or_default();
+    let busybox = if tools_of_machine.is_empty() {
+        installed_busybox.clone()
     } else {
         // The copy is kept beside the logs, and is removed with them.
-        shell::busybox_without(installed, &replaced, &spec.log.with_file_name("busybox"))?
+        shell::busybox_without(
+            installed_busybox,
+            &tools_of_machine,
+            &spec.log.with_file_name("busybox"),
+        )?
     };
 
-    spec.root.programs.retain(|_, program| program != installed);
-    if image.base() == "alpine" && replaced.contains(&"grep") {
+    spec.root.programs.retain(|_, program| program != installed_busybox);
+    if image.base() == "alpine" && tools_of_machine.contains(&"grep") {
+        // Under the name `grep`, this program imitates the `grep` of Alpine.
         spec.root.programs.insert("grep".to_owned(), std::env::current_exe()?);
     }
+
+    // BusyBox provides every other tool, and the shell.
     for name in shell::applets().keys() {
         let path = Path::new("/usr/local/bin").join(name);
         let is_mounted_over = spec.mounts.iter().any(|mount| mount.target == path);
-        if !replaced.contains(&name.as_str()) && !is_mounted_over {
+        if !tools_of_machine.contains(&name.as_str()) && !is_mounted_over {
             spec.root.programs.entry(name.clone()).or_insert_with(|| busybox.clone());
         }
     }
@@ -58,8 +68,8 @@ pub(super) fn adapt(
     Ok(())
 }
 
-/// Returns the BusyBox tools that would not work for the container's commands, and that the tools
-/// of this machine replace. Returns `None` if the pod has no such container.
+/// Returns the BusyBox tools that would not work for the container's commands. This machine's
+/// versions of these tools run instead. Returns `None` if the pod has no such container.
 fn replaced_tools(
     store: &ClusterStore,
     pod: &Value,
@@ -87,6 +97,7 @@ fn replaced_tools(
 fn exec_last_command(command: &mut [String]) {
     let shell_call = command.windows(3).position(|words| is_shell_call(&words[0], &words[1]));
     let Some(shell_index) = shell_call else { return };
+    // The script follows `sh` and `-c`.
     let script = &mut command[shell_index + 2];
 
     let starts = command_offsets(script.trim_end_matches([' ', ';']));
@@ -118,11 +129,11 @@ fn starts_server(program: &str) -> bool {
 /// separator outside quotes and parentheses.
 fn command_offsets(script: &str) -> Vec<usize> {
     let mut starts = vec![0];
-    let mut quote = None;
-    let mut depth = 0_usize;
+    let mut open_quote = None;
+    let mut parenthesis_depth = 0_usize;
     let mut characters = script.char_indices();
     while let Some((offset, character)) = characters.next() {
-        match (quote, character) {
+        match (open_quote, character) {
             // A backslash escapes the next character.
             (None | Some('"'), '\\') => {
                 characters.next();
@@ -131,11 +142,11 @@ fn command_offsets(script: &str) -> Vec<usize> {
             (None, '>') if script[offset..].starts_with(">&") => {
                 characters.next();
             }
-            (Some(open), _) if open == character => quote = None,
-            (None, '\'' | '"' | '`') => quote = Some(character),
-            (None, '(') => depth += 1,
-            (None, ')') => depth = depth.saturating_sub(1),
-            (None, ';' | '&' | '|' | '\n') if depth == 0 => starts.push(offset + 1),
+            (Some(open), _) if open == character => open_quote = None,
+            (None, '\'' | '"' | '`') => open_quote = Some(character),
+            (None, '(') => parenthesis_depth += 1,
+            (None, ')') => parenthesis_depth = parenthesis_depth.saturating_sub(1),
+            (None, ';' | '&' | '|' | '\n') if parenthesis_depth == 0 => starts.push(offset + 1),
             _ => {}
         }
     }

@@ -1,5 +1,6 @@
-//! Computes how long a container that exited waits for its restart. The first restart is
-//! immediate. After that the wait starts at 10 s and doubles up to five minutes.
+//! Computes how long a container that exited waits for its restart, for the kubelet of the local
+//! target. As in Kubernetes, the first restart is immediate. After that the wait starts at 10 s and
+//! doubles up to five minutes.
 
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,7 +1,9 @@
-//! Marks a container as ready before the initial delays of its probes have passed.
+//! Lets the kubelet of the local target mark a container as ready before the initial delays of its
+//! probes have passed.
 //!
-//! This saves a run the wait. The time at which a real kubelet would have found the container
-//! ready is computed and recorded instead.
+//! This saves a test run the wait. The time at which a real kubelet would have found the container
+//! ready is computed and recorded instead. A container's "age" is the time since its start, and
+//! `Running` is the handle of its main process.
 
 use super::{
     super::{super::runtime::Running, json::text},
@@ -22,15 +24,15 @@ impl PodWorker {
     /// if it became ready in the normal way, or if probe delays may not be skipped.
     pub(super) async fn becomes_ready_early(
         &self,
-        spec: &Value,
-        running: &Running,
-        started: Instant,
+        container: &Value,
+        process: &Running,
+        started_at: Instant,
     ) -> bool {
-        let name = text(spec, "/name");
-        let startup = configured_probe(spec, "startupProbe").map(ProbeTiming::from_probe);
-        let readiness = configured_probe(spec, "readinessProbe").map(ProbeTiming::from_probe);
+        let name = text(container, "/name");
+        let startup = configured_probe(container, "startupProbe").map(ProbeTiming::from_probe);
+        let readiness = configured_probe(container, "readinessProbe").map(ProbeTiming::from_probe);
 
-        // Probes without a delay run at once anyway.
+        // Probes without a delay run at once anyway, so the first poll here can wait.
         let has_no_delay = ready_after(startup, readiness, Duration::ZERO).is_zero();
         let mut interval = if has_no_delay { FIRST_REPORT } else { FIRST_POLL_INTERVAL };
 
@@ -41,9 +43,10 @@ impl PodWorker {
                 return false;
             }
 
-            let age = started.elapsed();
-            if self.passes_all_probes(spec, running).await && self.may_become_ready_early(name) {
-                self.mark_ready_early(name, started + ready_after(startup, readiness, age));
+            let age = started_at.elapsed();
+            if self.passes_all_probes(container, process).await && self.may_become_ready_early(name)
+            {
+                self.mark_ready_early(name, started_at + ready_after(startup, readiness, age));
                 return true;
             }
         }
@@ -56,25 +59,26 @@ impl PodWorker {
 
     /// Runs each probe once. All must pass, so that skipping the delays does not hide a probe that
     /// would kill the container.
-    async fn passes_all_probes(&self, spec: &Value, running: &Running) -> bool {
+    async fn passes_all_probes(&self, container: &Value, process: &Running) -> bool {
         for field in ["startupProbe", "readinessProbe", "livenessProbe"] {
-            let Some(probe) = configured_probe(spec, field) else { continue };
-            if self.probe_once(spec, probe, ProbeTiming::from_probe(probe), running).await
-                != ProbeOutcome::Success
-            {
+            let Some(probe) = configured_probe(container, field) else { continue };
+            let timing = ProbeTiming::from_probe(probe);
+            if self.probe_once(container, probe, timing, process).await != ProbeOutcome::Success {
                 return false;
             }
         }
         true
     }
 
-    /// Marks the container as ready, and records that a real kubelet would do so only at `due`.
-    fn mark_ready_early(&self, name: &str, due: Instant) {
-        let due = due.into_std();
+    /// Marks the container as ready, and records that a real kubelet would do so only at
+    /// `real_ready_time`. The record is kept for the pod, so the latest time of its containers
+    /// counts.
+    fn mark_ready_early(&self, name: &str, real_ready_time: Instant) {
+        let real_ready_time = real_ready_time.into_std();
         let mut skipped_until =
             self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner);
-        let latest = skipped_until.entry(self.key.clone()).or_insert(due);
-        *latest = due.max(*latest);
+        let latest_ready_time = skipped_until.entry(self.key.clone()).or_insert(real_ready_time);
+        *latest_ready_time = real_ready_time.max(*latest_ready_time);
 
         self.update_status(name, |status| {
             status.started = true;
@@ -83,21 +87,23 @@ impl PodWorker {
     }
 }
 
-/// Returns the age at which a kubelet finds a container ready whose probes pass from `age` on.
+/// Returns the age at which a real kubelet finds a container ready, if the container's probes pass
+/// from the age `passes_from` on.
 fn ready_after(
     startup: Option<ProbeTiming>,
     readiness: Option<ProbeTiming>,
-    age: Duration,
+    passes_from: Duration,
 ) -> Duration {
-    let started = match startup {
-        Some(timing) => first_success(timing, Duration::ZERO, first_tick(timing), age),
+    let age_when_started = match startup {
+        Some(timing) => first_success(timing, Duration::ZERO, first_tick(timing), passes_from),
         None => Duration::ZERO,
     };
-    let Some(timing) = readiness else { return started };
+    let Some(timing) = readiness else { return age_when_started };
 
-    let first_run = timing.delay.max(started);
+    let first_run = timing.delay.max(age_when_started);
     let further_successes = timing.successes - 1;
-    first_success(timing, started, first_run, age) + timing.period * further_successes
+    first_success(timing, age_when_started, first_run, passes_from)
+        + timing.period * further_successes
 }
 
 /// Returns the container's age when a probe first succeeds. The probe is enabled at `enabled_at`,
@@ -108,13 +114,14 @@ fn first_success(
     first_run: Duration,
     passes_from: Duration,
 ) -> Duration {
+    // A probe without a delay first runs when the kubelet first reports the container as running.
     if timing.delay.is_zero() && passes_from < enabled_at + FIRST_REPORT {
         return passes_from.max(enabled_at);
     }
 
     let failing_for = passes_from.saturating_sub(first_run);
-    let failures = failing_for.as_millis().div_ceil(timing.period.as_millis());
-    first_run + timing.period * u32::try_from(failures).unwrap_or(0)
+    let failed_runs = failing_for.as_millis().div_ceil(timing.period.as_millis());
+    first_run + timing.period * u32::try_from(failed_runs).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
 //! Builds a container's environment variables from Services, ConfigMaps, Secrets, the downward API
-//! and literal values.
+//! and literal values, for the kubelet of the local target.
+//!
+//! `ClusterStore` holds the objects of the simulated cluster. The error messages imitate those of a
+//! real kubelet.
 
 use super::{
     super::{
@@ -45,28 +48,29 @@ pub(super) fn for_container(
 ) -> Result<ContainerEnvironment, String> {
     let namespace = text(pod, "/metadata/namespace");
     let has_service_links = pod["spec"]["enableServiceLinks"] != false;
-    let services = service_variables(store, namespace, has_service_links);
+    let from_services = service_variables(store, namespace, has_service_links);
 
     let mut declared = ContainerEnvironment::default();
     for source in list(container, "/envFrom") {
         import_variables(&mut declared, store, namespace, source)?;
     }
 
+    // The guard limits the size of `$(NAME)` expansions, which could otherwise grow without bound.
     let guard = Guard::default();
     for variable in list(container, "/env") {
         let name = text(variable, "/name");
         let value_from = &variable["valueFrom"];
         if value_from.is_null() {
-            let lookup = |name: &str| declared.get(name).or_else(|| services.get(name));
+            let lookup = |name: &str| declared.get(name).or_else(|| from_services.get(name));
             let value = expand_within_budget(&guard, text(variable, "/value"), &lookup)
-                .map_err(|refused| format!("the variable {name} {refused}"))?;
+                .map_err(|refusal| format!("the variable {name} {refusal}"))?;
             declared.set(name, value);
         } else if let Some(value) = resolve_value_from(store, pod, container, value_from)? {
             declared.set(name, value);
         }
     }
 
-    let mut environment = services;
+    let mut environment = from_services;
     for (name, value) in declared.into_pairs() {
         environment.set(name, value);
     }
@@ -105,7 +109,7 @@ fn import_variables(
 /// Returns a `data` value of a ConfigMap or Secret as text.
 fn decode_value(kind: &str, value: &Value) -> String {
     if kind == "Secret" {
-        // Admission rejects a Secret with invalid base64.
+        // `bytes` decodes base64. That cannot fail, because admission rejects an invalid Secret.
         String::from_utf8_lossy(&bytes(value).unwrap_or_default()).into_owned()
     } else {
         value.as_str().unwrap_or_default().to_owned()
@@ -182,6 +186,8 @@ fn service_variables(
     environment
 }
 
+/// Sets the variables for one Service. Those without a port's name or number describe its first
+/// port.
 fn add_service(environment: &mut ContainerEnvironment, name: &str, address: &str, ports: &[Value]) {
     let prefix = to_variable_name(name);
     environment.set(format!("{prefix}_SERVICE_HOST"), address);

@@ -1,4 +1,5 @@
-//! The downward API: renders the fields of a pod and the resources of its containers as text.
+//! The downward API, for the kubelet of the local target: renders the fields of a pod and the
+//! resources of its containers as text, for environment variables and volumes.
 
 use super::super::{
     json::{list, text},
@@ -56,6 +57,7 @@ pub(super) fn resource(
         "" => container,
         name => find_container(pod, name).unwrap_or(container),
     };
+    // For example, `limits.memory` has the section `limits` and the name `memory`.
     let resource = text(reference, "/resource");
     let Some((section, name)) = resource.split_once('.') else {
         return Err(format!("unsupported container resource : {resource}"));

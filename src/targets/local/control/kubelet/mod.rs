@@ -1,7 +1,10 @@
 //! The kubelets of all nodes: a worker for each pod that is bound to a node with power.
 //!
+//! They belong to the local target, which imitates a Kubernetes cluster with processes on this
+//! machine. A test can cut the power of a simulated node.
+//!
 //! A worker is a task that prepares the volumes of its pod, runs and probes the containers, and
-//! writes the pod's status to the store.
+//! writes the pod's status to the store, which holds the objects of the cluster.
 
 mod alpine;
 mod backoff;
@@ -44,6 +47,7 @@ pub(super) struct Kubelets {
     pods: Mutex<BTreeMap<String, TrackedPod>>,
 }
 
+/// A pod's processes, and the task that runs the pod.
 struct TrackedPod {
     runtime: Arc<PodRuntime>,
     worker: JoinHandle<()>,
@@ -78,14 +82,15 @@ impl Kubelets {
                 continue;
             }
 
-            let previous = tracked.get(uid).map(|pod| pod.runtime.clone());
+            // A pod has an earlier runtime if a worker ran it before, as before a power loss.
+            let previous_runtime = tracked.get(uid).map(|pod| pod.runtime.clone());
             // A finished pod gets a worker only to complete its deletion.
-            let awaits_deletion = previous.is_none() && pods::is_terminating(&pod);
+            let awaits_deletion = previous_runtime.is_none() && pods::is_terminating(&pod);
             if pods::is_finished(&pod) && !awaits_deletion {
                 continue;
             }
 
-            let runtime = Arc::new(PodRuntime::new(node, previous.as_deref()));
+            let runtime = Arc::new(PodRuntime::new(node, previous_runtime.as_deref()));
             let worker = tokio::spawn(pod::run(cluster.clone(), pod.clone(), runtime.clone()));
             tracked.insert(uid.to_owned(), TrackedPod { runtime, worker });
         }

@@ -1,4 +1,8 @@
-//! Runs an `exec`, `tcpSocket` or `httpGet` probe once, and judges the result as Kubernetes does.
+//! Runs an `exec`, `tcpSocket` or `httpGet` probe once for the kubelet of the local target, and
+//! judges the result as Kubernetes does.
+//!
+//! `Running` is the handle of a container's main process. The failure messages imitate those of a
+//! real kubelet.
 
 use super::super::{
     super::runtime::{ExecError, Network, Running},
@@ -75,12 +79,15 @@ fn seconds_or(probe: &Value, field: &str, default: u32) -> Duration {
 /// Counts the consecutive successes or failures of a probe.
 #[derive(Debug, Default)]
 pub(super) struct ProbeStreak {
+    /// Whether the last run succeeded. `None` before the first run.
     last_result: Option<bool>,
+    /// The number of consecutive runs with that result.
     length: u32,
 }
 
 impl ProbeStreak {
-    /// Records a result. Returns the result if its threshold is reached, and `None` until then.
+    /// Records whether a run succeeded. Returns `Some(true)` if the success threshold is reached,
+    /// `Some(false)` if the failure threshold is reached, and `None` otherwise.
     pub(super) fn add(&mut self, success: bool, timing: ProbeTiming) -> Option<bool> {
         self.length = if self.last_result == Some(success) { self.length + 1 } else { 1 };
         self.last_result = Some(success);
@@ -96,11 +103,11 @@ pub(super) async fn run_probe(
     container: &Value,
     network: &Network,
     pod_address: Ipv4Addr,
-    running: &Running,
+    process: &Running,
     time_limit: Duration,
 ) -> ProbeOutcome {
     if !probe["exec"].is_null() {
-        return probe_exec(probe, running, time_limit).await;
+        return probe_exec(probe, process, time_limit).await;
     }
 
     let is_http = !probe["httpGet"].is_null();
@@ -139,13 +146,15 @@ fn named_port(container: &Value, name: &str) -> Option<u16> {
     u16::try_from(number(port, "/containerPort")?).ok()
 }
 
-async fn probe_exec(probe: &Value, running: &Running, time_limit: Duration) -> ProbeOutcome {
+async fn probe_exec(probe: &Value, process: &Running, time_limit: Duration) -> ProbeOutcome {
     let command: Vec<String> = list(probe, "/exec/command")
         .iter()
         .map(|word| word.as_str().unwrap_or_default().to_owned())
         .collect();
 
-    match running.exec(&command, &[], &[], Some(time_limit)).await {
+    let extra_environment = &[];
+    let stdin = &[];
+    match process.exec(&command, extra_environment, stdin, Some(time_limit)).await {
         Ok(output) if output.code == 0 => ProbeOutcome::Success,
         Ok(output) => {
             let mut printed = [output.stdout, output.stderr].concat();

@@ -1,7 +1,9 @@
-//! Runs the startup, liveness and readiness probes of a running container periodically.
+//! Runs the startup, liveness and readiness probes of a running container periodically, for the
+//! kubelet of the local target. `Running` is the handle of the container's main process.
 //!
-//! The token `ready_early` is cancelled when the container is marked ready ahead of time. The
-//! initial delays of its probes then count as passed.
+//! To save time, the module `early_readiness` may mark a container as ready before the initial
+//! delays of its probes have passed. The token `ready_early` is then cancelled, and the delays
+//! count as passed.
 
 use super::{
     super::{
@@ -29,6 +31,7 @@ const MAX_SUCCESS_REUSE: Duration = Duration::from_secs(3);
 pub(super) struct FailedProbe<'a> {
     /// `startup` or `liveness`.
     pub(super) kind: &'static str,
+    /// The probe as it is written in the pod's manifest.
     pub(super) spec: &'a Value,
 }
 
@@ -37,35 +40,39 @@ impl PodWorker {
     /// its failure threshold.
     pub(super) async fn until_unhealthy<'a>(
         &self,
-        spec: &'a Value,
-        running: &Running,
-        started: Instant,
+        container: &'a Value,
+        process: &Running,
+        started_at: Instant,
         ready_early: &CancellationToken,
     ) -> FailedProbe<'a> {
-        if let Some(startup) = configured_probe(spec, "startupProbe") {
-            let probing = self.passes_startup_probe(spec, startup, running, started);
-            if ready_early.run_until_cancelled(probing).await == Some(false) {
+        if let Some(startup) = configured_probe(container, "startupProbe") {
+            let probing = self.passes_startup_probe(container, startup, process, started_at);
+            // The result is `None` if the container became ready early.
+            let has_passed = ready_early.run_until_cancelled(probing).await;
+            if has_passed == Some(false) {
                 return FailedProbe { kind: "startup", spec: startup };
             }
         }
 
-        let has_readiness_probe = configured_probe(spec, "readinessProbe").is_some();
-        self.update_status(text(spec, "/name"), |status| {
+        let has_readiness_probe = configured_probe(container, "readinessProbe").is_some();
+        self.update_status(text(container, "/name"), |status| {
             status.started = true;
             status.ready = !has_readiness_probe || ready_early.is_cancelled();
         });
 
-        let Some(liveness) = configured_probe(spec, "livenessProbe") else {
+        let Some(liveness) = configured_probe(container, "livenessProbe") else {
             return pending().await;
         };
         let timing = ProbeTiming::from_probe(liveness);
         let mut streak = ProbeStreak::default();
-        let mut next_run = started + first_tick(timing);
+        let mut next_run = started_at + first_tick(timing);
         loop {
             wait_for_next_run(next_run, timing, ready_early).await;
             next_run = Instant::now() + timing.period;
 
-            let result = self.probe_and_record("Liveness", spec, liveness, timing, running).await;
+            let result =
+                self.probe_and_record("Liveness", container, liveness, timing, process).await;
+            // `add` returns `Some(false)` once the failure threshold is reached.
             if let Some(success) = result
                 && streak.add(success, timing) == Some(false)
             {
@@ -81,10 +88,10 @@ impl PodWorker {
     /// Redis that needs 15 ms, without waiting for a whole period.
     async fn succeeds_early(
         &self,
-        spec: &Value,
+        container: &Value,
         probe: &Value,
         timing: ProbeTiming,
-        running: &Running,
+        process: &Running,
     ) -> bool {
         if !timing.delay.is_zero() {
             return false;
@@ -93,7 +100,7 @@ impl PodWorker {
         let began = Instant::now();
         let mut interval = FIRST_RETRY_INTERVAL;
         while began.elapsed() < FIRST_REPORT.min(timing.period) {
-            if self.probe_once(spec, probe, timing, running).await == ProbeOutcome::Success {
+            if self.probe_once(container, probe, timing, process).await == ProbeOutcome::Success {
                 return true;
             }
             pause(interval).await;
@@ -105,23 +112,24 @@ impl PodWorker {
     /// Whether the startup probe succeeds before it reaches its failure threshold.
     async fn passes_startup_probe(
         &self,
-        spec: &Value,
+        container: &Value,
         startup: &Value,
-        running: &Running,
-        started: Instant,
+        process: &Running,
+        started_at: Instant,
     ) -> bool {
         let timing = ProbeTiming::from_probe(startup);
-        if self.succeeds_early(spec, startup, timing, running).await {
+        if self.succeeds_early(container, startup, timing, process).await {
             return true;
         }
 
         let mut streak = ProbeStreak::default();
-        let mut next_run = started + first_tick(timing);
+        let mut next_run = started_at + first_tick(timing);
         loop {
             pause(next_run.saturating_duration_since(Instant::now())).await;
             next_run = Instant::now() + timing.period;
 
-            let result = self.probe_and_record("Startup", spec, startup, timing, running).await;
+            let result =
+                self.probe_and_record("Startup", container, startup, timing, process).await;
             if let Some(success) = result
                 && let Some(has_passed) = streak.add(success, timing)
             {
@@ -130,16 +138,17 @@ impl PodWorker {
         }
     }
 
-    /// Keeps the container's readiness in step with its readiness probe. Never resolves.
+    /// Keeps the container's readiness in step with its readiness probe. It never resolves; the
+    /// return type only lets it share a `select!` with the wait for the container's exit.
     pub(super) async fn track_readiness(
         &self,
-        spec: &Value,
-        running: &Running,
-        started: Instant,
+        container: &Value,
+        process: &Running,
+        started_at: Instant,
         ready_early: &CancellationToken,
     ) -> Exit {
-        let name = text(spec, "/name");
-        let Some(readiness) = configured_probe(spec, "readinessProbe") else {
+        let name = text(container, "/name");
+        let Some(readiness) = configured_probe(container, "readinessProbe") else {
             return pending().await;
         };
         let timing = ProbeTiming::from_probe(readiness);
@@ -152,28 +161,31 @@ impl PodWorker {
             }
         }
 
+        // One early success is enough if the success threshold is 1.
         let mut streak = ProbeStreak::default();
-        if self.succeeds_early(spec, readiness, timing, running).await
+        if self.succeeds_early(container, readiness, timing, process).await
             && streak.add(true, timing) == Some(true)
         {
             self.update_status(name, |status| status.ready = true);
         }
 
         let first_wait = if timing.delay.is_zero() { timing.period } else { timing.delay };
-        let mut next_run = started + first_wait;
-        let mut success_valid_until = started;
+        let mut next_run = started_at + first_wait;
+        let mut success_valid_until = started_at;
         loop {
             wait_for_next_run(next_run, timing, ready_early).await;
             let began = Instant::now();
             next_run = began + timing.period;
 
+            // To save work, a recent success may replace this run, unless the process is frozen.
             let may_reuse_success =
                 began < success_valid_until && self.cluster.waits_to_skip().repeated_probes;
-            if may_reuse_success && !running.frozen() {
+            if may_reuse_success && !process.frozen() {
                 continue;
             }
 
-            let result = self.probe_and_record("Readiness", spec, readiness, timing, running).await;
+            let result =
+                self.probe_and_record("Readiness", container, readiness, timing, process).await;
             let verdict = result.and_then(|success| streak.add(success, timing));
             if let Some(is_ready) = verdict {
                 self.update_status(name, |status| status.ready = is_ready);
@@ -189,16 +201,17 @@ impl PodWorker {
     /// Runs a probe once, without recording an event.
     pub(super) async fn probe_once(
         &self,
-        spec: &Value,
+        container: &Value,
         probe: &Value,
         timing: ProbeTiming,
-        running: &Running,
+        process: &Running,
     ) -> ProbeOutcome {
         let Some(sandbox) = self.sandbox.get() else {
             return ProbeOutcome::Unknown("the pod has no sandbox".into());
         };
         let network = &self.cluster.network;
-        probe::run_probe(probe, spec, network, sandbox.address(), running, timing.timeout).await
+        probe::run_probe(probe, container, network, sandbox.address(), process, timing.timeout)
+            .await
     }
 
     /// Runs a probe once, and records an event if it does not succeed. Returns whether it
@@ -206,14 +219,15 @@ impl PodWorker {
     async fn probe_and_record(
         &self,
         kind: &str,
-        spec: &Value,
+        container: &Value,
         probe: &Value,
         timing: ProbeTiming,
-        running: &Running,
+        process: &Running,
     ) -> Option<bool> {
-        match self.probe_once(spec, probe, timing, running).await {
+        match self.probe_once(container, probe, timing, process).await {
             ProbeOutcome::Success => Some(true),
-            ProbeOutcome::Failure(_) | ProbeOutcome::Unknown(_) if running.exit().is_some() => None,
+            // A probe of a container that has exited does not count.
+            ProbeOutcome::Failure(_) | ProbeOutcome::Unknown(_) if process.exit().is_some() => None,
             ProbeOutcome::Failure(output) => {
                 let message = format!("{kind} probe failed: {output}");
                 self.record_event(EventType::Warning, "Unhealthy", &message);
@@ -241,8 +255,8 @@ async fn wait_for_next_run(
 }
 
 /// Returns the probe in a field such as `livenessProbe`, or `None` if the container has none.
-pub(super) fn configured_probe<'a>(spec: &'a Value, field: &str) -> Option<&'a Value> {
-    spec.get(field).filter(|probe| !probe.is_null())
+pub(super) fn configured_probe<'a>(container: &'a Value, field: &str) -> Option<&'a Value> {
+    container.get(field).filter(|probe| !probe.is_null())
 }
 
 /// Returns the container's age at the first counted run of a probe. The kubelet probes at whole

@@ -1,5 +1,6 @@
-//! Determines the user, groups and capabilities of a container's process from the security contexts
-//! of the container and its pod, and from the image.
+//! Determines the user, groups and capabilities of a container's process, for the kubelet of the
+//! local target. They come from the security contexts of the container and its pod, and from the
+//! image.
 
 use super::super::json::{list, number, strings, text};
 use serde_json::Value;
@@ -61,16 +62,16 @@ fn verify_non_root(
     run_as_user: Option<u32>,
     image: &ImageUsers<'_>,
 ) -> Result<(), String> {
-    let subject = describe_container(pod, container);
-    let (image_uid, _) = image.user;
+    let description = describe_container(pod, container);
+    let (image_uid, _image_gid) = image.user;
     match (run_as_user, image.name) {
-        (Some(0), _) => Err(format!("container's runAsUser breaks non-root policy {subject}")),
+        (Some(0), _) => Err(format!("container's runAsUser breaks non-root policy {description}")),
         (None, Some(name)) => Err(format!(
             "container has runAsNonRoot and image has non-numeric user ({name}), cannot verify \
-             user is non-root {subject}"
+             user is non-root {description}"
         )),
         (None, None) if image_uid == 0 => {
-            Err(format!("container has runAsNonRoot and image will run as root {subject}"))
+            Err(format!("container has runAsNonRoot and image will run as root {description}"))
         }
         _ => Ok(()),
     }

@@ -1,7 +1,8 @@
-//! Translates a container's manifest into the specification from which the runtime starts its
-//! process: user, command, environment, mounts and root file system.
+//! Translates a container's manifest into the specification from which the runtime of the local
+//! target starts its process: user, command, environment, mounts and root file system.
 //!
-//! An image is either unpacked from a registry, or a stand-in made of this machine's programs.
+//! An image is either the real one, pulled from a registry and unpacked, or a "stand-in" that is
+//! made of this machine's programs. `image.unpacked` is `None` for a stand-in.
 
 use super::{
     super::{
@@ -25,6 +26,8 @@ use std::{
 };
 
 const MAX_HOSTNAME_LENGTH: usize = 63;
+const ROOT_UID: u32 = 0;
+const ROOT_GID: u32 = 0;
 /// The file from which scripts read their namespace. There is no token beside it, because pods
 /// cannot reach an API server.
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
@@ -33,23 +36,24 @@ const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/name
 /// The error is the message of the kubelet's `CreateContainerConfigError`.
 pub(super) fn specification(
     store: &ClusterStore,
-    cluster: &str,
+    cluster_name: &str,
     pod: &Value,
     container: &Value,
     image: &Image,
     volumes: &BTreeMap<String, PreparedVolume>,
-    log: PathBuf,
+    log_file: PathBuf,
 ) -> Result<ContainerSpec, String> {
     let user = effective_user(pod, container, image)?;
 
-    // Only these variables are expanded. `$(HOSTNAME)` and the image's own variables stay as they
-    // are written.
+    // Only the variables from the cluster are expanded in the command. `$(HOSTNAME)` and the
+    // image's own variables stay as they are written.
     let variables = environment::for_container(store, pod, container)?;
     let command = command_line(container, image, &variables)?;
 
     let mut mounts = volumes::mounts(container, volumes, &|name| variables.get(name))?;
-    let (uid, gid, _) = user;
-    volumes::bound::mount_copies(store, cluster, pod, container, (uid, gid), &mut mounts)
+    let (uid, gid, _groups) = user;
+    // The bind mounts of a Compose service get writable copies of their files.
+    volumes::bound::mount_copies(store, cluster_name, pod, container, (uid, gid), &mut mounts)
         .map_err(|error| format!("failed to copy a bound path: {error}"))?;
     volumes::nested::make_mount_points(pod, &mounts)
         .map_err(|error| format!("failed to make a mount point in a volume: {error}"))?;
@@ -74,12 +78,12 @@ pub(super) fn specification(
         root,
         mounts,
         memory: memory_limit.map(Quantity::units),
-        log,
+        log: log_file,
     })
 }
 
-/// Returns the user of the container's process. It is root if this machine has no other users to
-/// give.
+/// Returns the user of the container's process. It is root if this machine cannot run processes as
+/// other users.
 fn effective_user(pod: &Value, container: &Value, image: &Image) -> Result<ProcessUser, String> {
     let group_of = |uid: u32| primary_group(image, uid);
     let image_users =
@@ -93,7 +97,11 @@ fn effective_user(pod: &Value, container: &Value, image: &Image) -> Result<Proce
         groups.extend(account.groups);
     }
 
-    if super::can_switch_users() { Ok((uid, gid, groups)) } else { Ok((0, 0, Vec::new())) }
+    if super::can_switch_users() {
+        Ok((uid, gid, groups))
+    } else {
+        Ok((ROOT_UID, ROOT_GID, Vec::new()))
+    }
 }
 
 /// Looks up the primary group of a UID in the image's `/etc/passwd`.
@@ -101,7 +109,7 @@ fn primary_group(image: &Image, uid: u32) -> Option<u32> {
     if let Some(unpacked) = &image.unpacked {
         return unpacked.account(&uid.to_string()).ok().map(|account| account.gid);
     }
-    let (passwd, ..) = image.files.get(Path::new("/etc/passwd"))?;
+    let (passwd, _mode, _uid, _gid) = image.files.get(Path::new("/etc/passwd"))?;
     security::group_of(&String::from_utf8_lossy(passwd), uid)
 }
 
@@ -119,6 +127,7 @@ fn command_line(
     image: &Image,
     variables: &ContainerEnvironment,
 ) -> Result<Vec<String>, String> {
+    // The guard limits the size of `$(VARIABLE)` expansions.
     let guard = Guard::default();
     let command = expand_words(&guard, container, "command", variables)?;
     let arguments = expand_words(&guard, container, "args", variables)?;
@@ -146,7 +155,7 @@ fn expand_words(
     let mut words = Vec::new();
     for word in strings(container, &format!("/{field}")) {
         let expanded = expand_within_budget(guard, &word, &|name| variables.get(name))
-            .map_err(|refused| format!("`{field}` {refused}"))?;
+            .map_err(|refusal| format!("`{field}` {refusal}"))?;
         words.push(expanded);
     }
     Ok(words)
@@ -169,6 +178,8 @@ fn process_environment(
     merged
 }
 
+/// Describes the container's root file system. Its bottom layer (`lower`) is the unpacked image, if
+/// there is one. No files are `kept` from an earlier run of the container.
 fn root_from_image(container: &Value, image: &Image, mounts: &[Mount]) -> Root {
     let mut image_volumes = match &image.unpacked {
         Some(unpacked) => unpacked.config().volumes.clone(),
@@ -199,7 +210,7 @@ fn add_kubelet_files(root: &mut Root, store: &ClusterStore, pod: &Value) {
     }
 
     for (path, content) in files {
-        root.files.insert(PathBuf::from(path), (content.into_bytes(), 0o644, 0, 0));
+        root.files.insert(PathBuf::from(path), (content.into_bytes(), 0o644, ROOT_UID, ROOT_GID));
     }
 }
 
@@ -208,13 +219,13 @@ fn adjust_directories(root: &mut Root, image: &Image, working_directory: &Path, 
     // Container runtimes create a working directory that is missing.
     let is_in_volume = mounts.iter().any(|mount| working_directory.starts_with(&mount.target));
     if working_directory != Path::new("/") && !is_in_volume && image.unpacked.is_none() {
-        root.directories.entry(working_directory.to_owned()).or_insert((0o755, 0, 0));
+        root.directories.entry(working_directory.to_owned()).or_insert((0o755, ROOT_UID, ROOT_GID));
     }
 
     if !super::can_switch_users() {
         for (_mode, uid, gid) in root.directories.values_mut() {
-            *uid = 0;
-            *gid = 0;
+            *uid = ROOT_UID;
+            *gid = ROOT_GID;
         }
     }
 

@@ -1,4 +1,8 @@
-//! Holds the status of a pod and its containers, and writes it into the pod as a kubelet does.
+//! Holds the status of a pod and its containers for the kubelet of the local target, and writes it
+//! into the pod as a real kubelet does.
+//!
+//! In this file a `spec` is a container's entry in the pod's manifest. The last two arguments of
+//! `set_condition` are the condition's reason and message.
 
 use super::super::{
     clock,
@@ -209,8 +213,8 @@ impl PodStatusReport {
         }
         self.write_addresses(pod);
 
-        let has_sandbox = if self.address.is_some() { "True" } else { "False" };
-        set_condition(pod, "PodReadyToStartContainers", has_sandbox, "", "");
+        let sandbox_status = if self.address.is_some() { "True" } else { "False" };
+        set_condition(pod, "PodReadyToStartContainers", sandbox_status, "", "");
         set_initialized_condition(pod, phase, &uninitialized);
         set_ready_conditions(pod, phase, is_initialized, &unready);
         set_condition(pod, "PodScheduled", "True", "", "");

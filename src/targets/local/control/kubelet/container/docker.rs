@@ -1,5 +1,9 @@
 //! Makes the container of a Compose service behave as in Docker where that differs from a pod: its
 //! restart policy, its start order and the files that it keeps across restarts.
+//!
+//! The local target runs each Compose service as a Deployment. The worker of such a pod has the
+//! service's lifecycle settings. An ordinary pod has none, and these methods then leave it as it
+//! is.
 
 use super::super::{
     super::{
@@ -33,36 +37,37 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_mins(10);
 impl PodWorker {
     /// Whether the container stays stopped after this exit.
     ///
-    /// Unlike in Docker, a failure is retried under any restart policy. Otherwise a run could not
-    /// distinguish a crash loop from a race at startup, nor read the data afterwards.
+    /// Unlike in Docker, a container that fails is restarted under any restart policy. Otherwise a
+    /// test could not distinguish a crash loop from a race at startup, nor read the data
+    /// afterwards.
     pub(super) fn policy_leaves_stopped(&self, exit_code: i32) -> bool {
         exit_code == 0 && self.docker_leaves_stopped(exit_code)
     }
 
     /// Whether Docker would leave the container stopped after this exit.
     pub(super) fn docker_leaves_stopped(&self, exit_code: i32) -> bool {
-        self.life.as_ref().is_some_and(|life| !life.restart.restarts_after(exit_code))
+        self.life.as_ref().is_some_and(|lifecycle| !lifecycle.restart.restarts_after(exit_code))
     }
 
     /// Waits until each deployed service in `depends_on` has started, or cannot start.
     pub(super) async fn await_dependencies(&self) {
-        let Some(life) = &self.life else { return };
+        let Some(lifecycle) = &self.life else { return };
         self.await_removals().await;
 
         let poll = || async {
-            match life.depends_on.keys().find(|service| !self.has_started(service)) {
+            match lifecycle.depends_on.keys().find(|service| !self.has_started(service)) {
                 Some(service) => Ok(Look::NotYet(format!("{service} has not started"))),
                 None => Ok::<_, TimedOut>(Look::Ready(())),
             }
         };
         let description = format!("the dependencies of {}", self.key);
-        if let Err(late) = Until::within(DEPENDENCY_TIMEOUT).met(description, poll).await {
-            tracing::warn!(%late, "a service starts without its dependencies");
+        if let Err(timed_out) = Until::within(DEPENDENCY_TIMEOUT).met(description, poll).await {
+            tracing::warn!(late = %timed_out, "a service starts without its dependencies");
         }
     }
 
-    /// Waits until the containers that `docker compose down` removes are gone, as the `up` that
-    /// follows it would.
+    /// Waits until the containers that `docker compose down` removes are gone. With Docker, a later
+    /// `docker compose up` would not begin before that either.
     async fn await_removals(&self) {
         let poll = || async {
             match self.pod_being_removed() {
@@ -71,8 +76,8 @@ impl PodWorker {
             }
         };
         let description = format!("the removed containers to go before {}", self.key);
-        if let Err(late) = Until::within(REMOVAL_TIMEOUT).met(description, poll).await {
-            tracing::warn!(%late, "a service starts beside removed containers");
+        if let Err(timed_out) = Until::within(REMOVAL_TIMEOUT).met(description, poll).await {
+            tracing::warn!(late = %timed_out, "a service starts beside removed containers");
         }
     }
 
@@ -108,24 +113,31 @@ impl PodWorker {
         }
 
         let has_run = !status.id.is_empty();
-        has_run || ContainerStatus::all(pod).any(|status| status.obstacle(true, 0).is_some())
+        let needs_image = true;
+        let restart_limit = 0;
+        has_run
+            || ContainerStatus::all(pod)
+                .any(|status| status.obstacle(needs_image, restart_limit).is_some())
     }
 
     /// Lets a container keep its files across restarts, except for those on a tmpfs.
     pub(super) fn keep_files(&self, spec: &mut ContainerSpec, restarts: u32) -> io::Result<()> {
-        let Some(life) = &self.life else { return Ok(()) };
+        let Some(lifecycle) = &self.life else { return Ok(()) };
         spec.root.kept = Some(storage::directory(&self.own_files_directory(), 0o755)?);
 
-        for (index, target) in life.tmpfs.iter().map(Path::new).enumerate() {
+        // Each start gets a new, empty directory for each tmpfs.
+        for (index, mount_path) in lifecycle.tmpfs.iter().map(Path::new).enumerate() {
             let name = format!("{}/.tmpfs/{restarts}-{index}", self.directory());
             let source = storage::directory(&name, 0o1777)?;
-            spec.mounts.retain(|mount| mount.target != target);
-            spec.mounts.push(Mount { source, target: target.to_owned(), read_only: false });
+            spec.mounts.retain(|mount| mount.target != mount_path);
+            spec.mounts.push(Mount { source, target: mount_path.to_owned(), read_only: false });
         }
         spec.mounts.sort_by_key(|mount| mount.target.components().count());
 
+        // Docker creates the missing host folder of a bind mount with root as its owner.
         for mount in &spec.mounts {
-            if life.root_folders.iter().any(|target| mount.target == Path::new(target)) {
+            if lifecycle.root_folders.iter().any(|mount_path| mount.target == Path::new(mount_path))
+            {
                 restrict_if_new(&mount.source)?;
             }
         }
@@ -136,6 +148,7 @@ impl PodWorker {
     /// the anonymous ones.
     pub(super) async fn remove_own_files(&self) -> io::Result<()> {
         let own_files = self.own_files_directory();
+        // This volume holds files that Docker would keep in the container itself.
         let layer = self
             .volumes
             .get()
@@ -160,8 +173,8 @@ fn belongs_to_service(object: &Value, service: &str) -> bool {
     labels(object).get(SERVICE).is_some_and(|name| name == service)
 }
 
-/// Makes a new, empty folder writable only by root, like a folder that Docker creates. A new volume
-/// here is writable by all users.
+/// Makes a new, empty folder writable only by root, like a folder that Docker creates. The local
+/// target creates a new volume writable by all users.
 fn restrict_if_new(folder: &Path) -> io::Result<()> {
     let metadata = fs::metadata(folder)?;
     let is_new = metadata.is_dir() && metadata.uid() == 0 && fs::read_dir(folder)?.next().is_none();

@@ -1,4 +1,5 @@
-//! Runs the lifecycle hooks of a container: `postStart` and `preStop`.
+//! Runs the lifecycle hooks of a container, `postStart` and `preStop`, for the kubelet of the local
+//! target. `Running` is the handle of the container's main process.
 
 use super::super::{
     super::{
@@ -15,28 +16,33 @@ use tokio::time::Instant;
 
 impl PodWorker {
     /// Runs the `postStart` hook, if there is one. Returns the error message if the hook failed.
-    pub(super) async fn post_start(&self, spec: &Value, running: &Running) -> Option<String> {
-        let hook = spec.pointer("/lifecycle/postStart")?;
+    pub(super) async fn post_start(&self, container: &Value, process: &Running) -> Option<String> {
+        let hook = container.pointer("/lifecycle/postStart")?;
         tokio::select! {
-            result = run_hook(hook, running, None) => {
+            result = run_hook(hook, process, None) => {
                 result.err().map(|error| format!("PostStartHook failed: {error}"))
             }
             // The container exited before its hook did. That is reported as an ordinary exit.
-            _ = running.wait() => None,
+            _ = process.wait() => None,
         }
     }
 
     /// Runs the `preStop` hook, if there is one, at most until the deadline.
-    pub(super) async fn pre_stop(&self, spec: &Value, running: &Running, deadline: Instant) {
+    pub(super) async fn pre_stop(&self, container: &Value, process: &Running, deadline: Instant) {
         let remaining = deadline.saturating_duration_since(Instant::now());
         if remaining.is_zero() {
             return;
         }
 
-        let Some(hook) = spec.pointer("/lifecycle/preStop") else { return };
-        if let Err(error) = run_hook(hook, running, Some(remaining)).await {
+        let Some(hook) = container.pointer("/lifecycle/preStop") else { return };
+        if let Err(error) = run_hook(hook, process, Some(remaining)).await {
             let message = format!("PreStopHook failed: {error}");
-            self.record_container_event(spec, EventType::Warning, "FailedPreStopHook", &message);
+            self.record_container_event(
+                container,
+                EventType::Warning,
+                "FailedPreStopHook",
+                &message,
+            );
         }
     }
 }
@@ -44,7 +50,7 @@ impl PodWorker {
 /// Runs a `sleep` or `exec` hook. Any other kind of hook succeeds without doing anything.
 async fn run_hook(
     hook: &Value,
-    running: &Running,
+    process: &Running,
     time_limit: Option<Duration>,
 ) -> Result<(), String> {
     if let Some(seconds) = number(hook, "/sleep/seconds") {
@@ -57,7 +63,9 @@ async fn run_hook(
     if command.is_empty() {
         return Ok(());
     }
-    match running.exec(&command, &[], &[], time_limit).await {
+    let extra_environment = &[];
+    let stdin = &[];
+    match process.exec(&command, extra_environment, stdin, time_limit).await {
         Ok(output) if output.code == 0 => Ok(()),
         Ok(output) => Err(format!(
             "command '{}' exited with {}: {}{}",

@@ -1,7 +1,12 @@
 //! One container of a pod: started, watched, ended, started again.
 //!
-//! In this module `spec` is the container's entry in the pod's manifest. Beside the restart policy,
-//! an [`Order`] from a scenario can keep a container stopped, start it or recreate it.
+//! This is a part of the kubelet of the local target, which imitates Kubernetes with processes on
+//! this machine. In this module `spec` is the container's entry in the pod's manifest, and
+//! `running` is the handle of its main process. `stop` receives a deadline once the pod is being
+//! stopped.
+//!
+//! Beside the restart policy, an [`Order`] from a scenario can keep a container stopped, start it
+//! or recreate it.
 
 mod docker;
 mod hooks;
@@ -69,6 +74,7 @@ impl PodWorker {
             return;
         }
 
+        // A container that ran before its node lost power starts with one more restart.
         let mut restarts = self.read_status(name, |status| status.restarts).unwrap_or(0);
         let ran_before_power_loss =
             self.read_status(name, |status| status.last.is_some()).unwrap_or(false);
@@ -138,6 +144,7 @@ impl PodWorker {
         if is_left_stopped {
             termination.message = LEFT_STOPPED.to_owned();
         } else if policy_applies && !was_killed && self.docker_leaves_stopped(exit_code) {
+            // The container crashed and is restarted here, although Docker would leave it stopped.
             let message = format!("exited with code {exit_code}");
             self.record_container_event(spec, EventType::Normal, RETRIED_CRASH, &message);
         }
@@ -204,6 +211,7 @@ impl PodWorker {
         let container = self.container_ref(name);
         let is_start = |order: &Order| *order != Order::Stop;
         if !self.order_for(name).as_ref().is_some_and(is_start) {
+            // `false` takes the pod off the network, and `true` puts it back.
             self.set_reachable(false).await;
             let mut orders = self.cluster.orders.subscribe();
             tokio::select! {
@@ -214,6 +222,7 @@ impl PodWorker {
         }
 
         let is_recreated = self.order_for(name) == Some(Order::Recreate);
+        // The order is completed, so remove it.
         self.cluster.orders.send_if_modified(|orders| orders.remove(&container).is_some());
         if is_recreated && let Err(error) = self.remove_own_files().await {
             self.cluster
@@ -261,7 +270,8 @@ impl PodWorker {
         self.report_crash_loop(name, backoff.current_wait());
 
         let wait = async {
-            // A quarter is never skipped, because the container may be waiting for another pod.
+            // A test may skip back-offs to save time. The first quarter of the wait is never
+            // skipped, because the container may be waiting for another pod.
             pause((restart_at - now) / 4).await;
             if !self.cluster.waits_to_skip().back_offs {
                 pause(restart_at.saturating_duration_since(Instant::now())).await;
@@ -274,19 +284,20 @@ impl PodWorker {
     }
 
     fn report_crash_loop(&self, name: &str, wait: Duration) {
-        let pod = self.long_name();
+        let pod_name = self.long_name();
         let seconds = wait.as_secs();
-        let wait = if seconds >= 60 {
+        let wait_text = if seconds >= 60 {
             format!("{}m{}s", seconds / 60, seconds % 60)
         } else {
             format!("{seconds}s")
         };
 
-        let message = format!("back-off {wait} restarting failed container={name} pod={pod}");
+        let message =
+            format!("back-off {wait_text} restarting failed container={name} pod={pod_name}");
         let state = ReportedState::Waiting { reason: "CrashLoopBackOff".into(), message };
         self.update_status(name, |status| status.enter(state));
 
-        let event = format!("Back-off restarting failed container {name} in pod {pod}");
+        let event = format!("Back-off restarting failed container {name} in pod {pod_name}");
         self.record_event(EventType::Warning, "BackOff", &event);
     }
 
@@ -384,8 +395,9 @@ impl PodWorker {
             pause(if is_urgent { MEMORY_POLL_INTERVAL / 10 } else { MEMORY_POLL_INTERVAL }).await;
 
             let running = running.clone();
-            let exceeds = tokio::task::spawn_blocking(move || running.exceeds_memory(limit)).await;
-            polls_above = if matches!(exceeds, Ok(true)) { polls_above + 1 } else { 0 };
+            let exceeds_limit =
+                tokio::task::spawn_blocking(move || running.exceeds_memory(limit)).await;
+            polls_above = if matches!(exceeds_limit, Ok(true)) { polls_above + 1 } else { 0 };
         }
     }
 
@@ -405,21 +417,21 @@ impl PodWorker {
         let image = self.images.get(name)?.as_ref().ok()?;
         let sandbox = self.sandbox.get()?;
         let volumes = self.volumes.get()?;
-        let log = super::log_directory(cluster_name)
+        let log_file = super::log_directory(cluster_name)
             .join(self.uid.as_str().unwrap_or_default())
             .join(format!("{name}.{restarts}.log"));
 
         loop {
             changes.mark_unchanged();
             let pod = self.live_pod()?;
-            match start::specification(store, cluster_name, &pod, spec, image, volumes, log.clone())
-            {
-                Ok(mut process) => {
-                    if let Err(error) = self.adapt_process(&mut process, &pod, spec, role, restarts)
-                    {
+            let log = log_file.clone();
+            match start::specification(store, cluster_name, &pod, spec, image, volumes, log) {
+                Ok(mut process_spec) => {
+                    let adapted = self.adapt_process(&mut process_spec, &pod, spec, role, restarts);
+                    if let Err(error) = adapted {
                         return Some(Err(error.into()));
                     }
-                    return Some(self.launch(sandbox.clone(), spec, restarts, process).await);
+                    return Some(self.launch(sandbox.clone(), spec, restarts, process_spec).await);
                 }
                 Err(message) => self.report_config_error(name, message),
             }
@@ -435,23 +447,24 @@ impl PodWorker {
     /// are kept in memory.
     fn adapt_process(
         &self,
-        process: &mut ContainerSpec,
+        process_spec: &mut ContainerSpec,
         pod: &Value,
         spec: &Value,
         role: RoleInPod,
         restarts: u32,
     ) -> io::Result<()> {
-        super::alpine::adapt(process, &self.cluster.store, pod, spec)
+        super::alpine::adapt(process_spec, &self.cluster.store, pod, spec)
             .map_err(|error| io::Error::other(format!("copying BusyBox: {error}")))?;
 
         if role == RoleInPod::Main
-            && let Err(error) = self.keep_files(process, restarts)
+            && let Err(error) = self.keep_files(process_spec, restarts)
         {
             return Err(io::Error::other(format!("keeping the container's files: {error}")));
         }
 
+        // Resizable volumes are in memory, and their data would count against the memory limit.
         if self.cluster.resizable_volumes.load(Ordering::Relaxed) {
-            process.memory = None;
+            process_spec.memory = None;
         }
         Ok(())
     }
@@ -462,14 +475,14 @@ impl PodWorker {
         sandbox: Arc<Sandbox>,
         spec: &Value,
         restarts: u32,
-        process: ContainerSpec,
+        process_spec: ContainerSpec,
     ) -> Result<Running, StartError> {
         let name = text(spec, "/name");
         let image = text(spec, "/image");
         let pulled = format!("Container image {image:?} already present on machine");
         self.record_event(EventType::Normal, "Pulled", &pulled);
 
-        let running = self.runtime.start(sandbox, name, restarts, process).await?;
+        let running = self.runtime.start(sandbox, name, restarts, process_spec).await?;
         self.record_event(EventType::Normal, "Created", &format!("Created container: {name}"));
         self.record_event(EventType::Normal, "Started", &format!("Started container {name}"));
         Ok(running)
@@ -492,7 +505,7 @@ impl PodWorker {
         mark_running: impl FnOnce(&mut ReportedContainer),
     ) -> Exit {
         let name = text(spec, "/name");
-        let started = Instant::now();
+        let started_at = Instant::now();
         if let Some(error) = self.post_start(spec, running).await {
             self.record_container_event(spec, EventType::Warning, "FailedPostStartHook", &error);
             self.update_status(name, mark_running);
@@ -514,16 +527,16 @@ impl PodWorker {
 
         let ready_early = CancellationToken::new();
         let skip_probe_delays = async {
-            if self.becomes_ready_early(spec, running, started).await {
+            if self.becomes_ready_early(spec, running, started_at).await {
                 ready_early.cancel();
             }
             pending().await
         };
         // Only the first branch ever resolves.
         tokio::select! {
-            exit = self.await_exit(spec, running, started, &ready_early, stop) => exit,
+            exit = self.await_exit(spec, running, started_at, &ready_early, stop) => exit,
             exit = skip_probe_delays => exit,
-            exit = self.track_readiness(spec, running, started, &ready_early) => exit,
+            exit = self.track_readiness(spec, running, started_at, &ready_early) => exit,
         }
     }
 
@@ -533,14 +546,14 @@ impl PodWorker {
         &self,
         spec: &Value,
         running: &Running,
-        started: Instant,
+        started_at: Instant,
         ready_early: &CancellationToken,
         stop: &mut StopReceiver,
     ) -> Exit {
         let name = text(spec, "/name");
         let deadline = tokio::select! {
             exit = running.wait() => return exit,
-            probe = self.until_unhealthy(spec, running, started, ready_early) => {
+            probe = self.until_unhealthy(spec, running, started_at, ready_early) => {
                 let kind = probe.kind;
                 let message = format!("Container {name} failed {kind} probe, will be restarted");
                 self.record_event(EventType::Normal, "Killing", &message);
@@ -571,7 +584,7 @@ impl PodWorker {
         deadline: Instant,
         mut stop: Option<&mut StopReceiver>,
     ) -> Exit {
-        // Force-deleting a frozen pod is how a crash is simulated; see `Target::delete`.
+        // A test simulates a crash by freezing a pod and force-deleting it; see `Target::delete`.
         if self.live_pod().is_none() && running.frozen() {
             self.signal(running, Signal::SIGKILL);
             return running.wait().await;

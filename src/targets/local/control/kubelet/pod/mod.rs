@@ -1,7 +1,9 @@
 //! One pod on its node: volumes, sandbox, init containers, containers, and its end.
 //!
-//! Each pod has a [`PodWorker`], which takes it through these stages and reports its status. The
-//! sandbox holds the namespaces that the pod's containers share.
+//! This is a part of the kubelet of the local target, which imitates Kubernetes with processes on
+//! this machine. Each pod has a [`PodWorker`], which takes it through these stages and reports its
+//! status to the store of the cluster's objects. The sandbox holds the Linux namespaces that the
+//! pod's containers share. A `spec` is a container's entry in the pod's manifest.
 
 mod runtime;
 mod upkeep;
@@ -106,8 +108,11 @@ pub(super) struct PodWorker {
     pub(super) life: Option<ContainerLifecycle>,
     /// The image of each container, or the reason why it cannot run here, by container name.
     pub(super) images: BTreeMap<String, Result<Image, Unsupported>>,
+    /// The pod's current status, which the worker writes to the store after each change.
     report: Mutex<PodStatusReport>,
+    /// Set once the pod has joined the network.
     pub(super) sandbox: OnceLock<Arc<Sandbox>>,
+    /// The volumes by name. Set once they are created.
     pub(super) volumes: OnceLock<BTreeMap<String, PreparedVolume>>,
 }
 
@@ -218,6 +223,7 @@ impl PodWorker {
             alongside_sidecars(&mut sidecars, join_all(main_containers)).await;
         }
 
+        // Stop the sidecars, and wait until they have exited.
         let deadline = (*stop.borrow()).unwrap_or_else(|| Instant::now() + self.grace_period());
         sidecar_stop_sender.send_replace(Some(deadline));
         while sidecars.next().await.is_some() {}
@@ -235,6 +241,7 @@ impl PodWorker {
         for spec in list(&self.pod, "/spec/initContainers") {
             let name = text(spec, "/name");
             if kernel_tuning::is_left_out(&self.pod["spec"], spec) {
+                // An init container that only tunes the kernel is skipped.
                 self.report()
                     .containers
                     .insert(name.to_owned(), status::ReportedContainer::completed());
@@ -244,15 +251,13 @@ impl PodWorker {
                 );
                 alongside_sidecars(sidecars, self.await_started(name, stop)).await;
             } else {
-                alongside_sidecars(
-                    sidecars,
-                    self.run_container(spec, RoleInPod::Init, stop.clone()),
-                )
-                .await;
-                if !self
+                let init_container = self.run_container(spec, RoleInPod::Init, stop.clone());
+                alongside_sidecars(sidecars, init_container).await;
+
+                let has_succeeded = self
                     .read_status(name, status::ReportedContainer::has_succeeded)
-                    .unwrap_or(false)
-                {
+                    .unwrap_or(false);
+                if !has_succeeded {
                     return false;
                 }
             }
@@ -353,7 +358,7 @@ impl PodWorker {
     }
 
     /// Puts the pod on the network, and enforces the NetworkPolicies before any of its containers
-    /// runs. The policies need the pod's address, so they come second.
+    /// runs. The policies need the pod's address, so they are enforced after the sandbox exists.
     async fn join_network(&self) -> Result<(), TargetError> {
         if self.sandbox.get().is_none() {
             let hostname = super::start::hostname(&self.pod);
@@ -369,7 +374,7 @@ impl PodWorker {
     }
 
     /// Returns the address that a Compose container must get: its fixed address, or the one that it
-    /// had before a reboot or the order `Remove`. `None` means that any address will do.
+    /// had before a reboot or before `docker compose down`. `None` means that any address will do.
     fn requested_address(&self) -> Option<Ipv4Addr> {
         let fixed_address = self.life.as_ref()?.wiring.address;
         fixed_address
@@ -523,6 +528,9 @@ fn resolve_image(
     if !compose::prepares_volume(pod, container) {
         return Ok(image);
     }
+
+    // This init container was added to do work that Docker does without any tool of the image. So
+    // it gets the tools of this machine if the image lacks them.
     Ok(image.with_tools(compose::directory_of_image(container)))
 }
 
@@ -541,7 +549,8 @@ fn initial_statuses(pod: &Value) -> BTreeMap<String, status::ReportedContainer> 
     statuses
 }
 
-/// Returns the main containers that the pod runs without, because their images cannot run here.
+/// Returns the main containers that the pod runs without, because their images cannot run here. The
+/// list is empty if no container of the pod can run.
 fn left_out_containers(
     pod: &Value,
     images: &BTreeMap<String, Result<Image, Unsupported>>,

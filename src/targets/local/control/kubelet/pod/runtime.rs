@@ -1,7 +1,9 @@
-//! Tracks the sandbox and the container processes of a pod.
+//! Tracks the sandbox and the container processes of a pod of the local target. The sandbox holds
+//! the Linux namespaces that the pod's containers share, and `Running` is the handle of a
+//! container's main process.
 //!
-//! The pod's worker shares this state with the code that injects faults and runs commands in
-//! containers.
+//! The pod's worker, the task that runs the pod, shares this state with the code that injects
+//! faults and runs commands in containers.
 
 use crate::targets::{
     TargetError,
@@ -45,6 +47,7 @@ pub(in crate::targets::local::control) struct PodRuntime {
     parts: Mutex<PodParts>,
 }
 
+/// The sandbox of a pod, and the latest run of each container by name.
 #[derive(Debug, Default)]
 struct PodParts {
     sandbox: Option<Arc<Sandbox>>,
@@ -106,9 +109,9 @@ impl PodRuntime {
         let name = name.to_owned();
         let log = spec.log.clone();
         let task = self.tasks.spawn(async move {
-            let started = sandbox.start(spec).await;
-            runtime.record_start(name, started.as_ref().ok().cloned(), restarts, log);
-            started
+            let result = sandbox.start(spec).await;
+            runtime.record_start(name, result.as_ref().ok().cloned(), restarts, log);
+            result
         });
         task.await.map_err(io::Error::other)?
     }
@@ -117,7 +120,7 @@ impl PodRuntime {
     fn record_start(&self, name: String, running: Option<Running>, restarts: u32, log: PathBuf) {
         let mut parts = self.parts();
         let replaced = parts.containers.remove(&name);
-        let previous = replaced.map(|instance| instance.log).filter(|old_log| *old_log != log);
+        let previous_log = replaced.map(|instance| instance.log).filter(|old_log| *old_log != log);
 
         // The node may have lost power while the process was starting.
         if let Some(running) = &running
@@ -127,7 +130,8 @@ impl PodRuntime {
             tracing::warn!(%error, container = name, "not killed");
         }
 
-        let instance = ContainerInstance { running, restarts, log, previous, was_killed: false };
+        let instance =
+            ContainerInstance { running, restarts, log, previous: previous_log, was_killed: false };
         parts.containers.insert(name, instance);
     }
 

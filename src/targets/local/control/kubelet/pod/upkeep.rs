@@ -1,5 +1,6 @@
-//! Maintains the volumes of a running pod periodically, as a kubelet does: refreshes the files of
-//! ConfigMaps and Secrets, and evicts the pod if an emptyDir exceeds its size limit.
+//! Maintains the volumes of a running pod of the local target periodically, as a real kubelet does:
+//! refreshes the files of ConfigMaps and Secrets, and evicts the pod if an emptyDir exceeds its
+//! size limit.
 
 use super::{super::volumes::VolumePlan, EventType, PodWorker, StopSender, list, text, volumes};
 use crate::{base::wait::pause, manifest::Quantity};
@@ -27,16 +28,19 @@ impl PodWorker {
         let limits: Vec<EmptyDirLimit<'_>> =
             list(&self.pod, "/spec/volumes").iter().filter_map(size_limit).collect();
 
+        let check_interval = self.cluster.options.upkeep;
         for round in 1_u32.. {
-            pause(self.cluster.options.upkeep).await;
+            pause(check_interval).await;
             let Some(prepared) = self.volumes.get() else { continue };
 
             for limit in &limits {
                 let Some(volume) = prepared.get(limit.volume_name) else { continue };
                 let path = volume.path.clone();
-                let used = self.runtime.run_blocking(move || disk_usage(&path)).await.unwrap_or(0);
-                if used > limit.bytes {
+                let used_bytes =
+                    self.runtime.run_blocking(move || disk_usage(&path)).await.unwrap_or(0);
+                if used_bytes > limit.bytes {
                     self.evict(stop, limit);
+                    // Returning would end the pod's worker before the containers have stopped.
                     return pending().await;
                 }
             }
@@ -67,15 +71,15 @@ impl PodWorker {
             return;
         };
 
-        let group = self.volume_group();
+        let fs_group = self.volume_group();
         for (name, plan) in plans {
             let VolumePlan::Files { files } = plan else { continue };
             let Some(volume) = prepared.get(&name) else { continue };
 
             let path = volume.path.clone();
-            let written =
-                self.runtime.run_blocking(move || volumes::renew(&path, &files, group)).await;
-            if let Err(error) = written {
+            let result =
+                self.runtime.run_blocking(move || volumes::renew(&path, &files, fs_group)).await;
+            if let Err(error) = result {
                 let message = format!("MountVolume.SetUp failed for volume {name:?} : {error}");
                 self.record_event_once(EventType::Warning, "FailedMount", &message);
             }

@@ -1,6 +1,7 @@
-//! Emulates the bind mounts of Compose services.
+//! Emulates the bind mounts of Compose services, for the kubelet of the local target.
 //!
-//! A bind-mounted file or folder arrives here as an annotated ConfigMap. The services get one
+//! A Compose file is translated to Kubernetes objects, so a bind-mounted file or folder arrives
+//! here as a ConfigMap with an annotation that holds its path on the host. The services get one
 //! writable copy of it, which outlives their containers as the original would.
 
 use super::super::super::{
@@ -26,7 +27,7 @@ static FILLING: Mutex<()> = Mutex::new(());
 /// the UID and GID of the container's process.
 pub(in super::super) fn mount_copies(
     store: &ClusterStore,
-    cluster: &str,
+    cluster_name: &str,
     pod: &Value,
     container: &Value,
     owner: (u32, u32),
@@ -39,7 +40,7 @@ pub(in super::super) fn mount_copies(
     for volume_mount in list(container, "/volumeMounts") {
         let target = Path::new(text(volume_mount, "/mountPath"));
         if let Some(mount) = mounts.iter_mut().find(|mount| mount.target == target) {
-            redirect_to_copy(store, cluster, pod, volume_mount, owner, mount)?;
+            redirect_to_copy(store, cluster_name, pod, volume_mount, owner, mount)?;
         }
     }
     Ok(())
@@ -48,7 +49,7 @@ pub(in super::super) fn mount_copies(
 /// Points `mount` at the copy if `volume_mount` stands for a bind mount. Otherwise does nothing.
 fn redirect_to_copy(
     store: &ClusterStore,
-    cluster: &str,
+    cluster_name: &str,
     pod: &Value,
     volume_mount: &Value,
     owner: (u32, u32),
@@ -66,6 +67,7 @@ fn redirect_to_copy(
     };
     let Some(files) = config_map["data"].as_object() else { return Ok(()) };
 
+    // A bind mount of one file has a `subPath`.
     let single_file = volume_mount["subPath"].as_str();
     let has_unsafe_name = files.keys().any(|name| name.contains('/') || name == "..");
     let is_file_missing = single_file.is_some_and(|name| !files.contains_key(name));
@@ -81,7 +83,7 @@ fn redirect_to_copy(
         .as_u64()
         .and_then(|mode| u32::try_from(mode).ok())
         .unwrap_or(0o644);
-    let folder = ensure_copy(cluster, hasher.finish(), files, mode)?;
+    let folder = ensure_copy(cluster_name, hasher.finish(), files, mode)?;
 
     mount.read_only = volume_mount["readOnly"] == true;
     if !mount.read_only {
@@ -96,13 +98,14 @@ fn redirect_to_copy(
 
 /// Returns the folder of the copy with this ID. Only the first call creates and fills it.
 fn ensure_copy(
-    cluster: &str,
+    cluster_name: &str,
     id: u64,
     files: &Map<String, Value>,
     mode: u32,
 ) -> io::Result<PathBuf> {
     let _filling = FILLING.lock().unwrap_or_else(PoisonError::into_inner);
-    let folder = storage::directory(&format!("{cluster}/bound"), 0o755)?.join(format!("{id:x}"));
+    let folder =
+        storage::directory(&format!("{cluster_name}/bound"), 0o755)?.join(format!("{id:x}"));
     if folder.exists() {
         return Ok(folder);
     }

@@ -1,5 +1,6 @@
 //! Computes and writes the files of volumes whose content comes from the API: `configMap`,
-//! `secret`, `downwardAPI` and `projected`.
+//! `secret`, `downwardAPI` and `projected`. The kubelet of the local target uses this when a pod
+//! starts, and later to refresh the files.
 
 use super::super::{
     super::{
@@ -93,6 +94,7 @@ fn downward_api_files(
         let value = if has(item, "/fieldRef") {
             fields::field(pod, text(item, "/fieldRef/fieldPath"))?
         } else {
+            // A volume has no container of its own, so the reference must name one.
             fields::resource(pod, &Value::Null, &item["resourceFieldRef"])?
         };
         files.push(item_file(item, value.into_bytes(), default_mode));
@@ -140,7 +142,8 @@ fn object_files(
     Ok(files)
 }
 
-/// A `secret` volume names its Secret in `secretName`, and a projection in `name`.
+/// Returns the name of a source's Secret. A `secret` volume has it in `secretName`, and a
+/// projection in `name`.
 fn secret_name(source: &Value) -> &str {
     let name = source.get("secretName").or(source.get("name"));
     name.and_then(Value::as_str).unwrap_or_default()
@@ -162,7 +165,7 @@ fn file_for_each_key(object: &Value, is_secret: bool, mode: u32) -> Vec<VolumeFi
 /// Returns the decoded value of a key of a ConfigMap or Secret, or `None` if the key is missing.
 fn read_key(object: &Value, is_secret: bool, key: &str) -> Option<Vec<u8>> {
     match object["data"].get(key) {
-        // Admission rejects a Secret with invalid base64.
+        // `bytes` decodes base64. That cannot fail, because admission rejects an invalid Secret.
         Some(value) if is_secret => Some(bytes(value).unwrap_or_default()),
         Some(value) => Some(value.as_str().unwrap_or_default().as_bytes().to_vec()),
         None => object["binaryData"].get(key).and_then(bytes),
@@ -172,11 +175,11 @@ fn read_key(object: &Value, is_secret: bool, key: &str) -> Option<Vec<u8>> {
 /// Writes the files into a volume as the kubelet does, unless they are up to date.
 ///
 /// The files go into a new directory, to which the symlink `..data` is then switched atomically.
-/// Each top-level name in the volume is a symlink into `..data`. `group` is the pod's `fsGroup`.
+/// Each top-level name in the volume is a symlink into `..data`.
 pub(in super::super) fn write(
     volume: &Path,
     files: &[VolumeFile],
-    group: Option<u32>,
+    fs_group: Option<u32>,
 ) -> io::Result<()> {
     let data_link = volume.join(DATA_LINK);
     let old_name = fs::read_link(&data_link).ok();
@@ -184,22 +187,25 @@ pub(in super::super) fn write(
         return Ok(());
     }
 
+    // The kubelet names the directory after the time. Here the time is fixed, and a counter
+    // follows.
     let generation = old_name.as_deref().and_then(parse_generation).unwrap_or(0) + 1;
     let new_name = format!("..2006_01_02_15_04_05.{generation:09}");
     let directory = volume.join(&new_name);
     if directory.exists() {
         fs::remove_dir_all(&directory)?;
     }
-    make_directory(&directory, group)?;
-    set_directory_access(volume, group)?;
+    make_directory(&directory, fs_group)?;
+    set_directory_access(volume, fs_group)?;
 
     for file in files {
-        write_file(&directory, file, group)?;
+        write_file(&directory, file, fs_group)?;
         if let Some(Component::Normal(top_level)) = Path::new(&file.path).components().next() {
             ensure_symlink(&Path::new(DATA_LINK).join(top_level), &volume.join(top_level))?;
         }
     }
 
+    // Switch `..data` to the new directory.
     let temporary_link = volume.join("..data_tmp");
     ensure_symlink(Path::new(&new_name), &temporary_link)?;
     fs::rename(temporary_link, data_link)?;
@@ -228,7 +234,7 @@ fn parse_generation(name: &Path) -> Option<u32> {
 }
 
 /// Writes one file below `directory`, and creates its parent directories.
-fn write_file(directory: &Path, file: &VolumeFile, group: Option<u32>) -> io::Result<()> {
+fn write_file(directory: &Path, file: &VolumeFile, fs_group: Option<u32>) -> io::Result<()> {
     let relative = Path::new(&file.path);
     if !relative.components().all(|component| matches!(component, Component::Normal(_))) {
         let message = format!("{:?} is no path of a volume's file", file.path);
@@ -240,7 +246,7 @@ fn write_file(directory: &Path, file: &VolumeFile, group: Option<u32>) -> io::Re
         for component in relative_parent.components() {
             parent.push(component);
             if !parent.exists() {
-                make_directory(&parent, group)?;
+                make_directory(&parent, fs_group)?;
             }
         }
     }
@@ -248,8 +254,8 @@ fn write_file(directory: &Path, file: &VolumeFile, group: Option<u32>) -> io::Re
     let path = directory.join(relative);
     fs::write(&path, &file.bytes)?;
     // The group can read its files, whatever their mode says.
-    let mode = if group.is_some() { file.mode | GROUP_FILE_BITS } else { file.mode };
-    chown(&path, None, group)?;
+    let mode = if fs_group.is_some() { file.mode | GROUP_FILE_BITS } else { file.mode };
+    chown(&path, None, fs_group)?;
     fs::set_permissions(&path, Permissions::from_mode(mode & 0o7777))
 }
 
@@ -274,15 +280,16 @@ fn count_files(directory: &Path) -> io::Result<usize> {
     Ok(count)
 }
 
-fn make_directory(path: &Path, group: Option<u32>) -> io::Result<()> {
+fn make_directory(path: &Path, fs_group: Option<u32>) -> io::Result<()> {
     DirBuilder::new().mode(DIRECTORY_MODE).create(path)?;
-    set_directory_access(path, group)
+    set_directory_access(path, fs_group)
 }
 
 /// Sets the group and the mode of a directory.
-fn set_directory_access(path: &Path, group: Option<u32>) -> io::Result<()> {
-    chown(path, None, group)?;
-    let mode = if group.is_some() { DIRECTORY_MODE | GROUP_DIRECTORY_BITS } else { DIRECTORY_MODE };
+fn set_directory_access(path: &Path, fs_group: Option<u32>) -> io::Result<()> {
+    chown(path, None, fs_group)?;
+    let mode =
+        if fs_group.is_some() { DIRECTORY_MODE | GROUP_DIRECTORY_BITS } else { DIRECTORY_MODE };
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 

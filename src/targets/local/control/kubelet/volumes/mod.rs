@@ -2,7 +2,9 @@
 //! context asks.
 //!
 //! [`plan_volumes`] plans the volumes from the objects in the store, [`make`] creates them on disk,
-//! and [`mounts`] maps them into a container.
+//! and [`mounts`] maps them into a container. The store holds the objects of the simulated cluster.
+//! The module `storage` keeps the directories of all volumes, and finds each by a relative name.
+//! `DISK` is the driver of volumes that behave like cloud disks.
 
 pub(super) mod bound;
 mod content;
@@ -64,18 +66,18 @@ pub(super) enum VolumePlan {
     },
 }
 
-/// Plans the pod's volumes, by name. The error holds the name of a volume and the kubelet's reason
-/// to wait for it.
+/// Plans the pod's volumes, by name. The error is a pair: the name of a volume, and the kubelet's
+/// reason to wait for it.
 pub(super) fn plan_volumes(
     store: &ClusterStore,
-    cluster: &str,
+    cluster_name: &str,
     pod: &Value,
 ) -> Result<BTreeMap<String, VolumePlan>, (String, String)> {
     let mut plans = BTreeMap::new();
     for volume in list(pod, "/spec/volumes") {
         let name = text(volume, "/name").to_owned();
-        let plan =
-            plan_volume(store, cluster, pod, volume).map_err(|reason| (name.clone(), reason))?;
+        let plan = plan_volume(store, cluster_name, pod, volume)
+            .map_err(|reason| (name.clone(), reason))?;
         plans.insert(name, plan);
     }
     Ok(plans)
@@ -83,7 +85,7 @@ pub(super) fn plan_volumes(
 
 fn plan_volume(
     store: &ClusterStore,
-    cluster: &str,
+    cluster_name: &str,
     pod: &Value,
     volume: &Value,
 ) -> Result<VolumePlan, String> {
@@ -93,16 +95,16 @@ fn plan_volume(
     }
 
     if has(volume, "/hostPath") {
-        return plan_host_path(cluster, text(pod, "/spec/nodeName"), volume);
+        return plan_host_path(cluster_name, text(pod, "/spec/nodeName"), volume);
     }
 
     match pods::claim_name(pod, volume) {
-        Some(claim_name) => plan_claim(store, cluster, pod, volume, &claim_name),
+        Some(claim_name) => plan_claim(store, cluster_name, pod, volume, &claim_name),
         None => Ok(VolumePlan::Empty { memory: volume["emptyDir"]["medium"] == "Memory" }),
     }
 }
 
-fn plan_host_path(cluster: &str, node: &str, volume: &Value) -> Result<VolumePlan, String> {
+fn plan_host_path(cluster_name: &str, node: &str, volume: &Value) -> Result<VolumePlan, String> {
     let path = text(volume, "/hostPath/path");
     let path_type = text(volume, "/hostPath/type");
     if !matches!(path_type, "" | "Directory" | "DirectoryOrCreate") {
@@ -111,7 +113,7 @@ fn plan_host_path(cluster: &str, node: &str, volume: &Value) -> Result<VolumePla
     }
 
     Ok(VolumePlan::Persistent {
-        name: node_directory(cluster, node, path),
+        name: node_directory(cluster_name, node, path),
         mode: OWNER_WRITABLE,
         takes_fs_group: false,
         read_only: false,
@@ -122,7 +124,7 @@ fn plan_host_path(cluster: &str, node: &str, volume: &Value) -> Result<VolumePla
 /// Plans a volume that is backed by a PersistentVolumeClaim.
 fn plan_claim(
     store: &ClusterStore,
-    cluster: &str,
+    cluster_name: &str,
     pod: &Value,
     volume: &Value,
     claim_name: &str,
@@ -147,21 +149,25 @@ fn plan_claim(
     }
 
     let read_only = volume["persistentVolumeClaim"]["readOnly"] == true;
-    plan_persistent_volume(cluster, text(pod, "/spec/nodeName"), &persistent_volume, read_only)
+    plan_persistent_volume(cluster_name, text(pod, "/spec/nodeName"), &persistent_volume, read_only)
 }
 
 /// Returns the name of a pod on another node that holds the PersistentVolume, if the volume is a
 /// disk that serves one node at a time.
-fn attached_elsewhere(store: &ClusterStore, pod: &Value, volume: &Value) -> Option<String> {
-    let serves_many_nodes = list(volume, "/spec/accessModes")
+fn attached_elsewhere(
+    store: &ClusterStore,
+    pod: &Value,
+    persistent_volume: &Value,
+) -> Option<String> {
+    let serves_many_nodes = list(persistent_volume, "/spec/accessModes")
         .iter()
         .any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
-    if text(volume, "/spec/csi/driver") != DISK || serves_many_nodes {
+    if text(persistent_volume, "/spec/csi/driver") != DISK || serves_many_nodes {
         return None;
     }
 
-    let namespace = text(volume, "/spec/claimRef/namespace");
-    let claim = text(volume, "/spec/claimRef/name");
+    let namespace = text(persistent_volume, "/spec/claimRef/namespace");
+    let claim = text(persistent_volume, "/spec/claimRef/name");
     let candidates = store.list("Pod", Some(namespace));
     let holder = candidates.iter().find(|other| holds_claim_against(other, claim, pod))?;
     Some(text(holder, "/metadata/name").to_owned())
@@ -208,17 +214,17 @@ pub(super) fn is_shared_with_an_ending_pod(store: &ClusterStore, pod: &Value) ->
 }
 
 fn plan_persistent_volume(
-    cluster: &str,
+    cluster_name: &str,
     node: &str,
-    volume: &Value,
+    persistent_volume: &Value,
     read_only: bool,
 ) -> Result<VolumePlan, String> {
-    let spec = &volume["spec"];
+    let spec = &persistent_volume["spec"];
     if text(spec, "/csi/driver") == DISK {
         let octal_mode = text(spec, "/csi/volumeAttributes/mode");
         let mode = u32::from_str_radix(octal_mode, 8).unwrap_or(OWNER_WRITABLE);
         return Ok(VolumePlan::Persistent {
-            name: format!("{cluster}/disks/{}", text(spec, "/csi/volumeHandle")),
+            name: format!("{cluster_name}/disks/{}", text(spec, "/csi/volumeHandle")),
             mode,
             takes_fs_group: true,
             read_only,
@@ -230,14 +236,15 @@ fn plan_persistent_volume(
     let is_host_path = !spec["hostPath"].is_null();
     let source = if is_host_path { &spec["hostPath"] } else { &spec["local"] };
     if source.is_null() {
-        let name = text(volume, "/metadata/name");
+        let name = text(persistent_volume, "/metadata/name");
         return Err(format!("the source of the volume {name:?} cannot be mounted here"));
     }
 
     // A provisioner creates the directory along with the volume, writable by every user.
-    let is_provisioned = has(volume, "/metadata/annotations/pv.kubernetes.io~1provisioned-by");
+    let is_provisioned =
+        has(persistent_volume, "/metadata/annotations/pv.kubernetes.io~1provisioned-by");
     Ok(VolumePlan::Persistent {
-        name: node_directory(cluster, node, text(source, "/path")),
+        name: node_directory(cluster_name, node, text(source, "/path")),
         mode: if is_provisioned { WORLD_WRITABLE } else { OWNER_WRITABLE },
         takes_fs_group: !is_host_path,
         read_only,
@@ -247,10 +254,10 @@ fn plan_persistent_volume(
 
 /// Returns the storage name for a path on a node. Each node has a directory of its own here, and
 /// `..` is dropped so that the path cannot leave it.
-fn node_directory(cluster: &str, node: &str, path: &str) -> String {
+fn node_directory(cluster_name: &str, node: &str, path: &str) -> String {
     let components =
         Path::new(path).components().filter(|component| matches!(component, Component::Normal(_)));
-    let mut directory = PathBuf::from(format!("{cluster}/nodes/{node}"));
+    let mut directory = PathBuf::from(format!("{cluster_name}/nodes/{node}"));
     directory.extend(components);
     directory.to_string_lossy().into_owned()
 }
@@ -302,7 +309,8 @@ pub(super) fn make(
 }
 
 fn writable_directory(name: &str, mode: u32, resizable: bool) -> io::Result<PathBuf> {
-    if resizable { storage::memory(name, mode, None) } else { storage::directory(name, mode) }
+    let size_limit = None;
+    if resizable { storage::memory(name, mode, size_limit) } else { storage::directory(name, mode) }
 }
 
 fn apply_fs_group(path: &Path, fs_group: Option<u32>) -> io::Result<()> {
@@ -312,12 +320,12 @@ fn apply_fs_group(path: &Path, fs_group: Option<u32>) -> io::Result<()> {
     }
 }
 
-/// Returns the container's mounts, sorted by depth. `variable` looks up an environment variable for
-/// `subPathExpr`. Blocks on the disk if a `subPath` has to be created.
+/// Returns the container's mounts, sorted by depth. `lookup_variable` finds an environment variable
+/// for `subPathExpr`. Blocks on the disk if a `subPath` has to be created.
 pub(super) fn mounts(
     container: &Value,
     volumes: &BTreeMap<String, PreparedVolume>,
-    variable: &dyn Fn(&str) -> Option<String>,
+    lookup_variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Vec<Mount>, String> {
     let mut mounts = Vec::new();
     for mount in list(container, "/volumeMounts") {
@@ -326,7 +334,7 @@ pub(super) fn mounts(
 
         let sub_path = match text(mount, "/subPathExpr") {
             "" => text(mount, "/subPath").to_owned(),
-            expression => expand_sub_path(expression, variable)?,
+            expression => expand_sub_path(expression, lookup_variable)?,
         };
         let source = if sub_path.is_empty() {
             volume.path.clone()
@@ -348,18 +356,18 @@ pub(super) fn mounts(
 /// Expands a `subPathExpr`. Unlike in a command, a variable that is unset or empty is an error.
 fn expand_sub_path(
     expression: &str,
-    variable: &dyn Fn(&str) -> Option<String>,
+    lookup_variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<String, String> {
     let missing = RefCell::new(BTreeSet::new());
     let lookup = |name: &str| {
-        let value = variable(name).filter(|value| !value.is_empty());
+        let value = lookup_variable(name).filter(|value| !value.is_empty());
         if value.is_none() {
             missing.borrow_mut().insert(name.to_owned());
         }
         value
     };
     let sub_path = expand_within_budget(&Guard::default(), expression, &lookup)
-        .map_err(|refused| format!("`subPathExpr` {refused}"))?;
+        .map_err(|refusal| format!("`subPathExpr` {refusal}"))?;
 
     let missing_names: Vec<String> = missing.into_inner().into_iter().collect();
     if !missing_names.is_empty() {

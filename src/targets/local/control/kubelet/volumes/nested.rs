@@ -1,5 +1,6 @@
 //! Creates the mount point of a volume that is mounted inside a read-only volume, where the
-//! container cannot create it.
+//! container cannot create it. The kubelet of the local target does this before it starts a
+//! container.
 
 use crate::{manifest::compose, targets::local::runtime::Mount};
 use serde_json::Value;
@@ -8,7 +9,8 @@ use std::{
     path::{Component, Path},
 };
 
-/// Creates the mount points that the real platform would create. `mounts` must be sorted by depth.
+/// Creates the mount points that Kubernetes or Docker would create. `mounts` must be sorted by
+/// depth.
 ///
 /// The kubelet creates folders in volumes such as ConfigMaps. Docker also creates files, and does
 /// so in any bind-mounted folder.
