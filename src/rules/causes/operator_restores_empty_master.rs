@@ -1,4 +1,9 @@
-//! An operator makes the old master the master again, without the data.
+//! Rule: an operator makes the old master the master again, without the data.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen.
+//!
+//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},
@@ -20,6 +25,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains lost writes, if a replica took over and later followed the old master's pod again.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let observation = context.observation;
     let resource = observation.operator.as_ref()?;
@@ -29,14 +35,14 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // First a replica takes over. In a later view it follows the old master's pod again.
     let mut views = context.later_views();
     let successor = views.find_map(|view| promoted_replica(before, view))?;
-    let view = views.find(|view| follows_pod(view, successor, old_pod))?;
+    let view_after_return = views.find(|view| follows_pod(view, successor, old_pod))?;
 
     // The Sentinels, or a later fault of the successor, may have moved the master back.
     let has_sentinels = before.sentinels().next().is_some();
     let successor_was_hit = observation
         .faults
         .iter()
-        .any(|fault| fault.at_ms < view.at_ms && fault.pods.contains(&successor.pod));
+        .any(|fault| fault.at_ms < view_after_return.at_ms && fault.pods.contains(&successor.pod));
     if has_sentinels || successor_was_hit {
         return None;
     }
@@ -48,7 +54,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
          outdated and wiped {}",
         successor.pod
     );
-    Some(context.explain(why).quote(last_resync).with_roles(view))
+    Some(context.explain(why).quote(last_resync).with_roles(view_after_return))
 }
 
 /// Returns a master of `view` whose process was a replica in the view `before`.

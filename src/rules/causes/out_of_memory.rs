@@ -1,4 +1,11 @@
-//! The kernel kills a container that exceeds its memory limit.
+//! Rule: the kernel kills a container that exceeds its memory limit.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `predict` finds the risk in the manifests alone, `check` adds a risk that
+//! only the command `check` reports, and `repair` returns the edits that remove the cause.
+//!
+//! The event is the disruption that a run tests. A member is a Redis or Sentinel container in a
+//! run. A [`FactSource`] says how certain a finding is. A hint is a finding of low severity.
 
 use crate::{
     manifest::{Edit, FactSource, applications::Use},
@@ -22,6 +29,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     predict,
     confirm,
     check: explain_millibyte_limit,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 1Gi}}}",
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 2Gi}}}",
@@ -51,7 +59,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     explain_killed_container(context)
 }
 
-/// Explains an event that filled Redis, and found that the data does not fit into the memory limit.
+/// Explains an event that filled Redis and showed that the data does not fit into the memory limit.
+/// `capacity` holds the measurements of that event.
 fn explain_full_redis(context: &SymptomContext<'_>, capacity: &Capacity) -> Option<Explanation> {
     let limit = capacity.memory_limit_bytes?;
     let was_killed = context.observation.is_oom_killed();
@@ -68,7 +77,7 @@ fn explain_killed_container(context: &SymptomContext<'_>) -> Option<Explanation>
     if !context.has_problem(&[ProblemKind::Crash, ProblemKind::NotReady]) || !context.is_down() {
         return None;
     }
-    let (exit_reason, _) = context.member()?.last_exit.as_ref()?;
+    let (exit_reason, _exit_code) = context.member()?.last_exit.as_ref()?;
     if exit_reason != "OOMKilled" {
         return None;
     }
@@ -83,8 +92,8 @@ fn explain_killed_container(context: &SymptomContext<'_>) -> Option<Explanation>
 /// Returns the number in a memory limit such as `512m`, which means thousandths of a byte.
 fn millibyte_limit<'a>(facts: &ManifestFacts<'a>) -> Option<&'a str> {
     let number = facts.field_value(LIMIT_FIELD)?.as_str()?.strip_suffix('m')?;
-    let is_mistake = number.len() <= MAX_MILLIBYTE_DIGITS && number != "0";
-    is_mistake.then_some(number)
+    let is_typo = number.len() <= MAX_MILLIBYTE_DIGITS && number != "0";
+    is_typo.then_some(number)
 }
 
 fn explain_millibyte_limit(facts: &ManifestFacts<'_>) -> Option<Explanation> {
@@ -96,7 +105,9 @@ fn explain_millibyte_limit(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     Some(facts.warn_at_field(LIMIT_FIELD, why).fix(fix).fails(FactSource::Written))
 }
 
+/// Warns if `maxmemory` is not set, or leaves less than a tenth of the memory limit free.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
+    // The outer `None` means that `maxmemory` is unknown, and the inner one that it is not set.
     let Some(maxmemory) = facts.redis.maxmemory() else { return Vec::new() };
     let Some(limit) = facts.redis.memory_limit(facts.set) else { return Vec::new() };
     let ninety_percent_of_limit = limit / 10 * 9;
@@ -105,12 +116,12 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
         return Vec::new();
     }
 
-    let matters = maxmemory.is_some()
+    let is_likely_to_matter = maxmemory.is_some()
         || facts.usage.kind().is_some_and(|kind| kind != Use::Cache)
         || super::memory_unbounded::is_expected_to_fill(facts);
     let explanation =
         add_sizes_and_fix(facts.warn("Redis may be OOM-killed"), facts, maxmemory, limit);
-    vec![explanation.for_event(Event::MemoryFull).hint_if(!matters)]
+    vec![explanation.for_event(Event::MemoryFull).hint_if(!is_likely_to_matter)]
 }
 
 /// Appends both sizes to the cause, and advises a memory limit of twice `maxmemory`.
@@ -122,6 +133,7 @@ fn add_sizes_and_fix(
 ) -> Explanation {
     let half_limit_mib = limit / 2 / MEBIBYTE;
     let (sizes, fix) = if let Some(bytes) = maxmemory {
+        // Dividing by half a mebibyte doubles the amount.
         let double_maxmemory_mib = bytes.div_ceil(MEBIBYTE / 2);
         let sizes = format!(
             "maxmemory is {} and the memory limit is {}",
@@ -148,6 +160,7 @@ fn add_sizes_and_fix(
     Explanation { why, ..explanation }.at(place).fix(fix)
 }
 
+/// Corrects the suffix `m`, or sets `maxmemory` if it is not set, or else raises the memory limit.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if millibyte_limit(facts).is_some() {
         let fields = [LIMIT_FIELD, "resources/requests/memory"];

@@ -1,4 +1,9 @@
 //! Rule: Redis has a password, but also serves clients that do not send it.
+//!
+//! This is one of the rules that name the cause of a failure. `inspect` reports what a test run
+//! shows without any symptom, and `check` finds the risk in the manifests alone.
+//!
+//! A [`FactSource`] says how certain a finding is.
 
 use crate::{
     manifest::{
@@ -21,6 +26,7 @@ pub(super) const RULE: CauseRule = CauseRule {
           >PASSWORD ~* &* +@all` (before Redis 6.2 without `&*`), to the ACL file if there is one.",
     inspect,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "redis.conf: |\n  requirepass example\n  user default on nopass ~* +@all",
         "redis.conf: |\n  requirepass example\n  user default on >example ~* +@all",
@@ -32,6 +38,7 @@ const DEFAULT_USER_HAS_NOPASS: &str = "the ACL user `default` has `nopass`";
 
 /// Reports each way in which the run could use keys without the password.
 fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
+    // An open login is an attempt to use Redis without its password that Redis did not refuse.
     observation
         .own_open_logins()
         .iter()
@@ -139,6 +146,7 @@ fn reads_without_password(line: &Setting) -> bool {
         ["+@all", "+@read", "allcommands", "-@all", "-@read", "nocommands"].contains(rule)
     });
 
+    // A line is `open` if only the running container knows a part of it.
     let is_fully_known = !line.open;
     let accepts_any_password = state == Some("on") && password == Some("nopass");
     let may_read = matches!(commands, Some("+@all" | "+@read" | "allcommands"));

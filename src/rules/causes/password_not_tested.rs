@@ -1,4 +1,7 @@
 //! Rule: Redis has a password, but did not answer when the run tried to connect without it.
+//!
+//! This is one of the rules that name the cause of a failure. `inspect` reports what a test run
+//! shows without any symptom.
 
 use crate::{
     rules::{
@@ -19,7 +22,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
-/// Reports each login attempt that got no answer.
+/// Reports each attempt to use Redis without its password that got no answer.
 fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let mut explanations = Vec::new();
     for login in observation.own_open_logins() {

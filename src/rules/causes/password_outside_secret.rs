@@ -1,4 +1,7 @@
 //! Rule: the Redis password is written in the workload or a ConfigMap instead of a Secret.
+//!
+//! This is one of the rules that name the cause of a failure. `check` finds the risk in the
+//! manifests alone.
 
 use crate::{
     manifest::{Object, json::every_text, roles::Password},
@@ -12,6 +15,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   password.",
     fix: "Move the password to a Secret and pass it as a variable or a file.",
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "redis.conf: requirepass example",
         "container: {args: [--requirepass, $(PASSWORD)], env: [{name: PASSWORD, valueFrom: \
@@ -20,6 +24,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Warns if the password is written literally in the Redis workload or in a ConfigMap.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let password = facts.redis.password.as_ref()?;
     let value = password.value.as_deref()?;
@@ -41,7 +46,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
 /// Whether the password comes from a Secret, or a Secret in the namespace holds a config file.
 fn may_be_in_secret(facts: &ManifestFacts<'_>, password: &Password) -> bool {
-    if password.source.as_ref().is_some_and(|(object, _)| object.kind == "Secret") {
+    if password.source.as_ref().is_some_and(|(object, _key)| object.kind == "Secret") {
         return true;
     }
 

@@ -2,6 +2,12 @@
 //!
 //! This file also has the advice and the repair that turn on the append-only file. Other rules
 //! share them.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! The event is the disruption that a run tests.
 
 use crate::{
     manifest::{Edit, Object, roles::ScriptCommand},
@@ -21,6 +27,7 @@ pub(super) const RULE: CauseRule = CauseRule {
           empty. Then set `appendonly yes`.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some(["redis.conf: |\n  appendonly no\n  save \"\"", "redis.conf: save \"\""]),
     repair: Some(repair),
     ..CauseRule::UNKNOWN
@@ -58,7 +65,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 }
 
 /// Adds the advice to turn on the append-only file. If the manifests already have an
-/// `appendonly yes` without effect, the advice points at that line.
+/// `appendonly yes` that has no effect, the advice points at that line.
 pub(super) fn advise_append_only(
     context: &SymptomContext<'_>,
     explanation: Explanation,
@@ -127,8 +134,8 @@ fn convert_snapshot(facts: &ManifestFacts<'_>) -> Option<Vec<Edit>> {
         return None;
     }
 
-    // Redis 7 moves the copy into appendonlydir. A file that it has left behind is unused, and may
-    // be older than the snapshot, so the script may overwrite it.
+    // Redis 7 moves the copy into appendonlydir. An appendonly.aof that it has left behind is
+    // unused, and may be older than the snapshot, so the script may overwrite that file.
     let extra_condition =
         if server.id.image.major() >= Some(7) { "" } else { " && [ ! -e appendonly.aof ]" };
     let script = format!(
@@ -159,7 +166,11 @@ fn has_convertible_snapshot(facts: &ManifestFacts<'_>) -> bool {
 }
 
 /// Runs the script before the image's entrypoint in a Compose service.
-fn add_entrypoint(facts: &ManifestFacts<'_>, object: &Object, script: String) -> Option<Vec<Edit>> {
+fn add_entrypoint(
+    facts: &ManifestFacts<'_>,
+    service: &Object,
+    script: String,
+) -> Option<Vec<Edit>> {
     let has_default_start = facts.redis.data.dir == "/data"
         && ["command", "workingDir"].iter().all(|field| facts.field_value(field).is_none());
     if !has_default_start {
@@ -167,7 +178,8 @@ fn add_entrypoint(facts: &ManifestFacts<'_>, object: &Object, script: String) ->
     }
 
     Some(vec![Edit::Set {
-        place: object.place.clone(),
+        place: service.place.clone(),
+        // The service is a key of `services`, and not an entry of a list.
         is_entry: false,
         keys: vec!["entrypoint".into()],
         value: json!(["sh", "-c", script + "exec docker-entrypoint.sh \"$$@\"\n", "sh"]),
@@ -177,31 +189,32 @@ fn add_entrypoint(facts: &ManifestFacts<'_>, object: &Object, script: String) ->
 /// Runs the script in an init container that has the image and the data volume of Redis.
 fn add_init_container(
     facts: &ManifestFacts<'_>,
-    object: &Object,
+    workload_object: &Object,
     script: &str,
 ) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
 
-    // The edit would put rendered values into a chart's template, or the values of one overlay
-    // into a kustomize base.
-    let is_in_one_file = object
+    // The container must be written in one plain file. Otherwise the edit would put rendered values
+    // into a chart's template, or the values of one overlay into a kustomize base.
+    let is_in_one_file = workload_object
         .places
         .iter()
         .filter(|(pointer, _)| pointer.starts_with(&server.id.pointer))
-        .all(|(_, place)| place.file == object.place.file);
-    let is_chart_template = object.place.file.iter().any(|part| part == "templates");
+        .all(|(_, place)| place.file == workload_object.place.file);
+    let is_chart_template = workload_object.place.file.iter().any(|part| part == "templates");
     if !is_in_one_file || is_chart_template {
         return None;
     }
 
-    let mount = object.at(&data.mount)?;
-    let data_is_at_mount_root = data.dir == data.mount_path && data.below.is_empty();
+    let mount = workload_object.at(&data.mount)?;
+    let has_nested_mounts = !data.below.is_empty();
+    let data_is_at_mount_root = data.dir == data.mount_path && !has_nested_mounts;
     if !data_is_at_mount_root || !mount["subPathExpr"].is_null() {
         return None;
     }
 
-    let redis_container = object.at(&server.id.pointer)?;
+    let redis_container = workload_object.at(&server.id.pointer)?;
     let mut init_container = json!({
         "name": "convert-snapshot",
         "image": redis_container["image"],
@@ -218,7 +231,7 @@ fn add_init_container(
 
     let pointer = format!("{}/initContainers", facts.workload(server)?.pod_spec());
     let mut edits = vec![facts.push_to_list(&pointer, init_container)?];
-    // In a rolling update the copy would come before the old pod's last save.
+    // In a rolling update, the new pod would copy the snapshot before the old pod's last save.
     edits.extend(facts.set_recreate_strategy());
     Some(edits)
 }

@@ -1,4 +1,9 @@
 //! Rule: the API server refuses to create the pods of a workload.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen.
+//!
+//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run.
 
 use crate::{
     manifest::Object,
@@ -21,13 +26,13 @@ pub(super) const RULE: CauseRule = CauseRule {
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let object = context.facts.workload(context.server())?.object;
     let workload = object.key().to_string();
-    let lacks = describe_lack_of_pods(context, &workload)?;
+    let missing_pod_words = describe_lack_of_pods(context, &workload)?;
 
     let warning = context.observation.warnings.iter().rfind(|warning| {
         warning.reason == "FailedCreate" && is_workload_or_replica_set(&warning.object, object)
     })?;
 
-    let why = format!("{workload} {lacks} pod: {}", warning.message);
+    let why = format!("{workload} {missing_pod_words} pod: {}", warning.message);
     Some(context.explain(why).at(object.place.clone()))
 }
 

@@ -1,4 +1,9 @@
 //! Rule: the scheduler finds no node for a pod.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen.
+//!
+//! A member is a Redis or Sentinel container in a run.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},
@@ -37,7 +42,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         .filter(|(keyword, _)| why.contains(keyword))
         .find_map(|(_, field)| context.field(field));
 
-    // The report's `causes` entry points at the workload, and the finding at the constraint.
+    // The report shows this cause twice. Its list `causes` points at the workload, and its finding
+    // at the constraint.
     let workload = context.facts.workload(context.server())?;
     let explanation = context.explain(why).at(workload.object.place.clone());
     Some(Explanation {

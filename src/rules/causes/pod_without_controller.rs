@@ -1,4 +1,9 @@
 //! Rule: Redis runs in a bare Pod, which no controller replaces.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, and `check` finds the risk in the manifests alone.
+//!
+//! The event is the disruption that a run tests.
 
 use crate::{
     rules::{
@@ -16,7 +21,9 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Run Redis in a StatefulSet. Keep its claim, or copy the data first.",
     confirm,
     check,
+    // With this cause, only a run can show whether Redis keeps its data at these events.
     doubts: &[Event::Rollout],
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some(["kind: Pod", "kind: StatefulSet"]),
     ..CauseRule::UNKNOWN
 };
@@ -37,6 +44,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     Some(context.explain(why).at(object.place.clone()).endangers_data())
 }
 
+/// Warns if Redis runs in a bare Pod.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if facts.object()?.kind() != "Pod" {
         return None;

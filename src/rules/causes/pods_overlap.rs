@@ -1,4 +1,11 @@
 //! Rule: the new Redis pod starts before the old one has stopped, and misses its last writes.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
+//! Sentinel containers, at one poll of a run. A hint is a finding of low severity.
 
 use super::rollout_waits_for_volume;
 use crate::{
@@ -26,8 +33,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `strategy.type` to `Recreate`. A StatefulSet also covers deleted pods.",
     confirm,
     check,
+    // The risk depends on timing or on the scheduler, so a passing rollout does not refute it.
     race: |facts| Some(check(facts)?.for_event(Event::Rollout)),
+    // With this cause, only a run can show whether Redis keeps its data at these events.
     doubts: &[Event::Rollout],
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some(["kind: Deployment", "kind: Deployment\nspec: {strategy: {type: Recreate}}"]),
     repair: Some(repair),
     ..CauseRule::UNKNOWN
@@ -53,6 +63,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     };
 
     let overlapped = ran_together || started_before_save;
+    // `LostInFlight` means that only writes made during the event are missing.
     let (why, strategy_hint) = match context.symptom.kind {
         SymptomKind::LostInFlight { two_masters, .. } if two_masters || overlapped => {
             ("the new pod starts while the old one still takes writes", "")
@@ -110,6 +121,7 @@ fn add_advice(
 
 /// Warns if a rollout would run two Redis on one volume, or behind one Service.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    // If the rollout would hang on its volume, the other rule reports that.
     if !rollout_waits_for_volume::starts_new_pod_first(facts)
         || rollout_waits_for_volume::check(facts).is_some()
     {
@@ -134,7 +146,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
          messages of the other",
         service.key.name
     );
-    Some(facts.warn(why).at(strategy_place).hint_if(true))
+    let is_hint = true;
+    Some(facts.warn(why).at(strategy_place).hint_if(is_hint))
 }
 
 /// Sets the Deployment's strategy to `Recreate`.

@@ -1,4 +1,9 @@
 //! Rule: a NetworkPolicy blocks the traffic between the Redis pods, or between the Sentinels.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, and `check` finds the risk in the manifests alone.
+//!
+//! A [`FactSource`] says how certain a finding is.
 
 use crate::{
     manifest::{
@@ -21,6 +26,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     fix: "Admit the Redis pods themselves on the ports of Redis and Sentinel.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npolicy: {ingress: [{from: \
          [{podSelector: {matchLabels: {app: shop}}}]}]}",
@@ -77,10 +83,12 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     None
 }
 
-/// Reports a network plugin's own policy that may block a connection between the servers.
+/// Reports a policy of a network plugin, such as Cilium or Calico, that may block a connection
+/// between the servers.
 ///
 /// Runs do not enforce such policies, so a run cannot show that the connection works.
 pub(in crate::rules) fn warn_of_plugin_policy(facts: &ManifestFacts<'_>) -> Option<FindingDraft> {
+    // These are the connections for which the manifests do not show what such a policy decides.
     let undecided_links = &facts.usage.undecided_links;
     let link = undecided_links.iter().find(|link| must_connect(facts, &link.from, &link.to))?;
     let policy = &link.policy;

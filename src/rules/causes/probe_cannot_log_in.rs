@@ -1,4 +1,7 @@
 //! Rule: a probe or a Compose healthcheck does not have the password of Redis.
+//!
+//! This is one of the rules that name the cause of a failure. `predict` finds the risk in the
+//! manifests alone.
 
 use crate::{
     manifest::roles::ScriptCommand,
@@ -13,6 +16,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Give it the password of Redis in `REDISCLI_AUTH`, and let it pass only on `PONG`: \
           `redis-cli ping | grep -q PONG`.",
     predict,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: \
          [redis-cli, -a, other, ping]}}}",
@@ -62,6 +66,7 @@ fn describe_wrong_login(
 ) -> Option<String> {
     let server = &facts.redis.server;
     let commands = facts.probe_commands(probe);
+    // The first command calls a script if the probe runs in a shell.
     let has_shell = commands.first()?.is_followed;
     let redis_cli = commands.iter().find(|command| command.is_redis_cli())?;
     let sent_password = password_argument(redis_cli);
@@ -82,8 +87,8 @@ fn describe_wrong_login(
         return Some("another password than Redis".to_owned());
     }
 
-    // A probe that only shows that the process runs is common. It is harmless unless another
-    // Compose service waits for it.
+    // A probe without a password still shows that the process runs, and is common. It is harmless
+    // unless another Compose service waits for it.
     let has_auth_variable = environment.iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
     if !has_auth_variable && facts.is_compose(server) && facts.object()?.is_awaited() {
         return Some("no password".to_owned());

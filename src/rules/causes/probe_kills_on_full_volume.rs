@@ -1,4 +1,8 @@
 //! Rule: the liveness probe restarts Redis while its volume is full.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
 
 use crate::{
     manifest::Edit,
@@ -17,6 +21,7 @@ pub(super) const RULE: CauseRule = CauseRule {
           `tcpSocket`.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "container: {livenessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
         "container: {livenessProbe: {exec: {command: [redis-cli, ping]}}}",
@@ -27,6 +32,7 @@ pub(super) const RULE: CauseRule = CauseRule {
 
 /// Explains a restart or lost writes, if the liveness probe failed on the full volume.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    // `capacity` holds the measurements of an event that filled Redis or its volume.
     let capacity = context.observation.capacity.as_ref()?;
     if !context.observation.ended_on_full_volume() {
         return None;

@@ -1,4 +1,10 @@
 //! Rule: a liveness or startup probe restarts a working server, typically while it loads its data.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A member is a Redis or Sentinel container in a run. A hint is a finding of low severity.
 
 use crate::{
     manifest::Edit,
@@ -20,7 +26,9 @@ pub(super) const RULE: CauseRule = CauseRule {
           `LOADING`.",
     confirm,
     check,
+    // With this cause, only a run can show whether Redis keeps its data at these events.
     doubts: Event::ALL,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [sh, -c, \
          'redis-cli ping | grep PONG']}}}",
@@ -45,6 +53,7 @@ const DEFAULT_TIMEOUT_SECONDS: u64 = 1;
 const SIGKILL_EXIT: i32 = 137;
 const SIGTERM_EXIT: i32 = 143;
 
+/// Explains a full data set that takes too long to load, or else a restart that a probe has caused.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if let Some(capacity) = context.capacity_at_limit(CapacityLimit::LoadingTime)
         && let Some(probe) = capacity.probe_against_loading()
@@ -59,14 +68,14 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 fn explain_loading_time(context: &SymptomContext<'_>, probe: &str) -> Explanation {
     let kill_message = format!("failed {probe} probe");
     let warnings = &context.observation.warnings;
-    let kill = warnings.iter().find(|warning| warning.message.contains(&kill_message));
+    let kill_warning = warnings.iter().find(|warning| warning.message.contains(&kill_message));
 
-    let verb = if kill.is_some() { "kills" } else { "may kill" };
+    let verb = if kill_warning.is_some() { "kills" } else { "may kill" };
     let explanation = context
         .explain(format!("the {probe} probe {verb} Redis while it loads a full data set"))
         .at(context.field(&format!("{probe}Probe")))
-        .quote(kill.map(|kill| kill.message.as_str()))
-        .predicted_if(kill.is_none());
+        .quote(kill_warning.map(|kill_warning| kill_warning.message.as_str()))
+        .predicted_if(kill_warning.is_none());
     advise_startup_probe(context, explanation, probe)
 }
 
@@ -136,13 +145,13 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let startup_probe_may_wait = facts.field_value("startupProbe").is_some()
         && facts.needs_pong("startupProbe") != Some(false);
     let allowed_seconds = seconds_until_kill(liveness);
-    let capacity = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set));
-    let loading_seconds = capacity.unwrap_or(ASSUMED_DATA_BYTES) / LOADED_BYTES_PER_SECOND;
+    let max_data_bytes = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set));
+    let loading_seconds = max_data_bytes.unwrap_or(ASSUMED_DATA_BYTES) / LOADED_BYTES_PER_SECOND;
     if startup_probe_may_wait || allowed_seconds >= loading_seconds {
         return None;
     }
 
-    let amount = match capacity {
+    let amount = match max_data_bytes {
         Some(bytes) => format!("up to {}", format_size(bytes)),
         None => "any amount of data".to_owned(),
     };
@@ -151,7 +160,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
          {amount}"
     );
     let explanation = facts.warn_at_field("livenessProbe", why).fixed_by(FixKind::NewStartupProbe);
-    Some(explanation.hint_if(capacity.is_none()))
+    Some(explanation.hint_if(max_data_bytes.is_none()))
 }
 
 /// Returns how long a probe may fail after the start before the kubelet kills the container.
@@ -167,8 +176,10 @@ fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     if finding.fix.as_ref()?.kind? == FixKind::LongerStartupProbe {
         let startup = facts.field_value("startupProbe")?;
         let threshold = startup["failureThreshold"].as_u64().unwrap_or(DEFAULT_FAILURE_THRESHOLD);
-        let raised = threshold.saturating_mul(10).max(60);
-        return Some(vec![facts.set_in_container("startupProbe/failureThreshold", raised)?]);
+        let raised_threshold = threshold.saturating_mul(10).max(60);
+        return Some(vec![
+            facts.set_in_container("startupProbe/failureThreshold", raised_threshold)?,
+        ]);
     }
 
     let liveness = facts.field_value("livenessProbe")?;

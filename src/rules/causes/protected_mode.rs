@@ -1,4 +1,9 @@
 //! Rule: Redis or Sentinel is in protected mode, and refuses connections from other hosts.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, and `check` finds the risk in the manifests alone.
+//!
+//! A member is a Redis or Sentinel container in a run.
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
@@ -13,6 +18,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `requirepass`, or `protected-mode no`.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "redis.conf: protected-mode yes",
         "redis.conf: |\n  protected-mode yes\n  requirepass example",
@@ -29,9 +35,11 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let is_sentinel = context.member().is_some_and(|member| member.is_sentinel);
     let program = if is_sentinel { "Sentinel" } else { "Redis" };
     let why = format!("{program} serves no other pod: it is in protected mode and has no password");
-    let cause = context.explain(format!("{why}; set one, or `protected-mode no`")).cause();
+    let cause_with_advice =
+        context.explain(format!("{why}; set one, or `protected-mode no`")).cause();
     let place = context.server().config.place_of("protected-mode");
-    let explanation = Explanation { reported_cause: Some(cause), ..context.explain(why).at(place) };
+    let explanation =
+        Explanation { reported_cause: Some(cause_with_advice), ..context.explain(why).at(place) };
 
     // ACL users replace `requirepass`.
     let has_users = ["aclfile", "user"].iter().any(|name| context.setting(name).is_some());

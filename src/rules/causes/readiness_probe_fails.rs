@@ -1,4 +1,10 @@
 //! Rule: a server answers, but its readiness probe or Compose healthcheck fails.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, and `inspect` reports what a test run shows without any symptom.
+//!
+//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
+//! Sentinel containers, at one poll of a run.
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
@@ -16,7 +22,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
-/// Explains a pod that is not ready with the kubelet's last event about its readiness probe.
+/// Explains a pod that is not ready by quoting the kubelet's last Event about its readiness probe.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !context.has_problem(&[ProblemKind::NotReady]) {
         return None;
@@ -27,11 +33,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         warning.object == member.pod && warning.message.starts_with("Readiness probe")
     })?;
 
-    // The event does not name the container, so with several probes it is unknown which one failed.
+    // That Event does not name the container, so with several probes it is unknown which one
+    // failed.
     let containers = context.facts.workload(context.server())?.containers();
-    let probes =
+    let probe_count =
         containers.filter(|container| container.json["readinessProbe"].is_object()).count();
-    let place = if probes > 1 { None } else { context.field("readinessProbe") };
+    let place = if probe_count > 1 { None } else { context.field("readinessProbe") };
 
     let why = "the server answers, but a readiness probe of its pod fails";
     Some(context.explain(why).at(place).quote(warning.message.as_str()))

@@ -1,4 +1,10 @@
 //! Rule: a Service sends clients to a Redis that is still loading its data.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A hint is a finding of low severity.
 
 use crate::{
     manifest::Edit,
@@ -20,6 +26,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Let the readiness probe pass only on `PONG`: `redis-cli ping | grep -q PONG`.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "container: {readinessProbe: {exec: {command: [redis-cli, ping]}}}",
         "container: {readinessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
@@ -34,6 +41,7 @@ const LARGE_DATA_BYTES: u64 = 1 << 30;
 /// Explains why clients got `LOADING` through a Service.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let probe = context.capacity_at_limit(CapacityLimit::Readiness)?.probe("readiness");
+    // The route is the way in which clients reach Redis, such as a Service.
     let route = &context.observation.route;
 
     if probe.is_some_and(|probe| probe.passes == Some(false)) {
@@ -99,22 +107,23 @@ fn may_wait_for_pong(facts: &ManifestFacts<'_>, probe: &str) -> bool {
 /// Returns the advice, with a probe command that fits the port, TLS and password of this Redis.
 fn advice(facts: &ManifestFacts<'_>) -> String {
     let server = &facts.redis.server;
-    let address = match (server.port, &server.tls) {
+    // Port 0 turns off the listener without TLS.
+    let address_options = match (server.port, &server.tls) {
         (0, Some(tls)) => format!(" -p {} --tls --cacert FILE --cert FILE --key FILE", tls.port),
         (6379, _) => String::new(),
         (port, _) => format!(" -p {port}"),
     };
 
     // A probe that does not log in gets `NOAUTH` and never `PONG`.
-    let login = if facts.redis.password.is_some() {
+    let login_advice = if facts.redis.password.is_some() {
         " Give the container the password as `REDISCLI_AUTH`."
     } else {
         ""
     };
 
     format!(
-        "Let the readiness probe pass only on `PONG`: `redis-cli{address} ping | grep -q \
-         PONG`.{login}"
+        "Let the readiness probe pass only on `PONG`: `redis-cli{address_options} ping | grep -q \
+         PONG`.{login_advice}"
     )
 }
 

@@ -1,4 +1,10 @@
 //! Rule: no Service leads to Redis, so other pods cannot reach it.
+//!
+//! This is one of the rules that name the cause of a failure. It gets each loose end: a part of the
+//! manifests that lacks its counterpart.
+//!
+//! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes. A
+//! hint is a finding of low severity.
 
 use crate::{
     manifest::{FactSource, LooseEnd, Object, applications::ConnectionFaultKind, service_selects},
@@ -13,12 +19,15 @@ pub(super) const RULE: CauseRule = CauseRule {
                   selects it at the port of Redis, only the containers of its own pod can find it.",
     fix: "Add a Service that selects the pod, with the port of Redis.",
     explain_end,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some(["service: {selector: {app: other}}", "service: {clusterIP: None, ports: []}"]),
     ..CauseRule::UNKNOWN
 };
 
-fn explain_end(facts: &ManifestFacts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
-    let LooseEnd::NoService { meant: intended_service, is_needed } = end else { return None };
+/// Reports a Redis to which no Service leads, and blames the Service that seems meant for it, if
+/// there is one.
+fn explain_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
+    let LooseEnd::NoService { meant: intended_service, is_needed } = loose_end else { return None };
 
     // The finding about a client's wrong address says more. Sentinels give their clients the pod's
     // own address, which needs no Service.
@@ -29,7 +38,8 @@ fn explain_end(facts: &ManifestFacts<'_>, end: &LooseEnd<'_>) -> Option<Explanat
     let explanation = match intended_service {
         Some(service) => explain_wrong_service(facts, service)?,
         None => {
-            // A bare Pod is usually an experiment.
+            // A Service is not needed if the manifests have other programs, and none of them seems
+            // to use Redis. A bare Pod is usually an experiment.
             let is_hint = !is_needed || facts.object()?.kind() == "Pod";
             facts.warn("nothing can reach Redis: no Service selects its pod").hint_if(is_hint)
         }
@@ -52,9 +62,9 @@ fn explain_wrong_service(facts: &ManifestFacts<'_>, service: &Object) -> Option<
         return None;
     }
 
-    let (port, _) = server.entrance();
+    let (client_port, _tls) = server.entrance();
     let why = format!(
-        "nothing can reach Redis: Service {} does not lead to port {port} of its pod",
+        "nothing can reach Redis: Service {} does not lead to port {client_port} of its pod",
         service.name()
     );
     let fix =

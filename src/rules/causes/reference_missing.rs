@@ -1,4 +1,9 @@
 //! Rule: a pod refers to an object or a key that is not in the manifests.
+//!
+//! This is one of the rules that name the cause of a failure. It gets each loose end: a part of the
+//! manifests that lacks its counterpart.
+//!
+//! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
     manifest::{FactSource, LooseEnd},
@@ -15,6 +20,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     fix: "Add the object or the key, or correct the reference. If something else creates it, \
           accept the finding.",
     explain_end,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "container: {envFrom: [{configMapRef: {name: redis-settings}}]}",
         "container: {envFrom: [{configMapRef: {name: redis-settings, optional: true}}]}",
@@ -23,8 +29,8 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
 };
 
 /// Names the missing object or key, and suggests a similar name if the manifests have one.
-fn explain_end(facts: &ManifestFacts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
-    let LooseEnd::Missing { reference, similar } = end else { return None };
+fn explain_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
+    let LooseEnd::Missing { reference, similar } = loose_end else { return None };
 
     let key = reference.entry.as_ref().map(|key| format!("the key {key} of ")).unwrap_or_default();
     let suggestion = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();

@@ -1,4 +1,9 @@
 //! Rule: a replica cannot connect to its master.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen.
+//!
+//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},
@@ -33,13 +38,14 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let host = replica.follows.as_ref()?;
+    let master_host = replica.follows.as_ref()?;
     let error_line = last_replication_error(context);
-    let explanation = if is_address_of_removed_pod(context, host) {
-        let why = format!("a replica still follows {host}, the address of a pod that is gone");
+    let explanation = if is_address_of_removed_pod(context, master_host) {
+        let why =
+            format!("a replica still follows {master_host}, the address of a pod that is gone");
         context.explain(why)
     } else if error_line.is_some() {
-        context.explain(format!("a replica cannot connect to its master {host}")).fix(
+        context.explain(format!("a replica cannot connect to its master {master_host}")).fix(
             "Check that this name resolves to the master, and that its port, `bind`, TLS and \
              network policies admit the replica. A pod that is not ready has a name only with \
              `publishNotReadyAddresses: true` in its Service.",
@@ -73,6 +79,6 @@ pub(in crate::rules) fn last_replication_error<'a>(
         .filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line))
         .take(RECENT_ERRORS);
 
-    // `false` sorts first, and of equal lines the newest wins.
+    // `false` sorts first, so a refused login wins. Among errors of one kind, the newest wins.
     recent_errors.min_by_key(|line| !Logged::LoginRefused.is_in(line))
 }

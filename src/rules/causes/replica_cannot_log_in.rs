@@ -1,4 +1,10 @@
 //! Rule: a replica cannot log in to its master, because `masterauth` is missing or wrong.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
     manifest::{
@@ -19,6 +25,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `masterauth` to the master's password on every Redis.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  requirepass \
@@ -120,7 +127,7 @@ fn sets_login_only_for_replicas(script: &Script) -> bool {
     let master_has_password = script.has_file_with("requirepass")
         || !branches_with(script, &["requirepass"]).is_subset(&login_branches);
 
-    // A branch with a test may choose the role again, by `&&` or `||`.
+    // A branch that contains a test may choose the role once more, with `&&` or `||`.
     let has_nested_test = script.at_start().any(|command| {
         login_branches.contains(&command.branch) && TEST_PROGRAMS.contains(&command.program())
     });
@@ -148,12 +155,13 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let lines = facts.lines(server);
 
-    // Prefer the line in force, because another mounted script may start a Redis of its own.
-    let place_in_force = ManifestFacts::setting(server, "requirepass");
+    // Prefer the line from which Redis really gets its password, because another mounted script may
+    // start a Redis of its own.
+    let effective_place = ManifestFacts::setting(server, "requirepass");
     let (password_line, password_place) = lines
         .iter()
         .filter(|(line, _)| line.contains("requirepass "))
-        .min_by_key(|(_, place)| !is_same_line(place_in_force.as_ref(), place))?;
+        .min_by_key(|(_, place)| !is_same_line(effective_place.as_ref(), place))?;
 
     // The password is copied as it is written, which may be a variable.
     let (_, arguments) = password_line.split_once("requirepass ")?;

@@ -1,4 +1,10 @@
 //! Rule: a replica still follows the old master, which a failover has made a replica itself.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, and `repair` returns the edits that remove the cause.
+//!
+//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
+//! Sentinel containers, at one poll of a run.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation, start_script},
@@ -24,19 +30,20 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let view = context.view();
-    for (replica, redis) in view.replicas() {
-        let Some(host) = &redis.follows else { continue };
-        let Some((followed, _)) = view.replicas().find(|(other, _)| other.is_at(host)) else {
+    for (replica, replica_status) in view.replicas() {
+        let Some(host) = &replica_status.follows else { continue };
+        let Some((followed_replica, _)) = view.replicas().find(|(other, _)| other.is_at(host))
+        else {
             continue;
         };
-        if !was_master(context.observation, &followed.pod) {
+        if !was_master(context.observation, &followed_replica.pod) {
             continue;
         }
 
         let server = context.facts.server_of(replica);
         let why = format!(
             "{} follows {}, which is a replica itself, so the Sentinels do not know it",
-            replica.pod, followed.pod
+            replica.pod, followed_replica.pod
         );
         let place = context.facts.mention(server, &["replicaof", "slaveof"]);
         return Some(Explanation::new(server, why).at(place).with_roles(view));

@@ -1,4 +1,7 @@
 //! Rule: the scheduler may put all pods of a replicated Redis on one node.
+//!
+//! This is one of the rules that name the cause of a failure. `check` finds the risk in the
+//! manifests alone.
 
 use crate::{
     manifest::selector,
@@ -12,6 +15,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Add a `podAntiAffinity` or `topologySpreadConstraints` on `kubernetes.io/hostname` that \
           selects the Redis pods.",
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npod: {topologySpreadConstraints: \
@@ -21,6 +25,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Warns if Redis has replicas, and its pod template has no rule that spreads the pods over nodes.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = facts.workload(&facts.redis.server)?;
     let is_spread = workload.object.at(workload.template).is_some_and(selector::is_spread);

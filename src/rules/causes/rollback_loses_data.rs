@@ -1,4 +1,7 @@
 //! Rule: an upgrade keeps the data, but rolling it back does not.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},

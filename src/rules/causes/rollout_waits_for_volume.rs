@@ -1,4 +1,10 @@
 //! Rule: a rolling update hangs because the old pod holds the volume that the new pod needs.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
     manifest::{FactSource, applications::Use, json::list, roles::Volume},
@@ -14,8 +20,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `strategy.type` to `Recreate`.",
     confirm,
     check,
+    // The risk depends on timing or on the scheduler, so a passing rollout does not refute it.
     race: |facts| Some(check(facts)?.for_event(Event::Rollout)),
+    // With this cause, only a run can show whether Redis keeps its data at these events.
     doubts: &[Event::Rollout],
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru",
         "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru\nclaim: {accessModes: \
@@ -34,9 +43,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let event_messages = context.observation.warnings.iter().map(|warning| &warning.message);
+    let warning_messages = context.observation.warnings.iter().map(|warning| &warning.message);
     let message =
-        event_messages.chain([stuck_reason]).find(|message| message.contains("Multi-Attach"))?;
+        warning_messages.chain([stuck_reason]).find(|message| message.contains("Multi-Attach"))?;
 
     let object = context.facts.workload(context.server())?.object;
     if object.kind() != "Deployment" || object.str_at("/spec/strategy/type") == Some("Recreate") {

@@ -1,4 +1,12 @@
 //! Rule: a replicated Redis ends up with more than one master, which splits the data.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `predict` finds the risk in the manifests alone, and `repair` returns the
+//! edits that remove the cause.
+//!
+//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
+//! Sentinel containers, at one poll of a run. A monitor in a view is what one Sentinel reports
+//! about its master.
 
 use crate::{
     manifest::roles::ScriptCommand,
@@ -20,6 +28,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: start_script::ADVICE,
     confirm,
     predict,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, '[ \
          $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.redis 6379; exec redis-server $@']}",
@@ -56,6 +65,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         let why =
             format!("the masters {pod_list} claim some slots more than once, so the data is split");
         let place = context.setting("cluster-enabled");
+        // The rule's usual fix does not apply here, and an empty one gives no advice.
         return Some(context.explain(why).at(place).with_roles(view).fix(""));
     }
 
@@ -83,14 +93,14 @@ fn count_monitors(view: &HealthView, master: &Member) -> usize {
     view.monitors().filter(|(_, monitor)| monitor.names(master)).count()
 }
 
-/// Warns if the pods choose their roles without asking the Sentinels. A run may miss this mistake,
+/// Warns if the pods choose their roles without asking the Sentinels. A run may miss this flaw,
 /// for example with only two pods.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
     let can_fail_over =
         facts.redis.replicates && facts.pod_count() > 1 && !facts.sentinels().is_empty();
-    // Only a command counts as asking: not the Sentinels' port in a config file, and not their own
-    // start script.
+    // Only a command of the Redis container counts as asking. The Sentinels' port in a config file
+    // does not, and neither does their own start script.
     if !can_fail_over || facts.may_run(server, queries_sentinel) {
         return Vec::new();
     }

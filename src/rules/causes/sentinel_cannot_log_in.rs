@@ -1,4 +1,13 @@
 //! Rule: a Sentinel lacks the password of the master, or of the other Sentinels.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
+//! monitor in a view is what one Sentinel reports about its master. A monitor in the manifests is a
+//! `sentinel monitor` line. A [`FactSource`] says how certain a finding is; its text, if any, is
+//! what the finding assumes.
 
 use crate::{
     manifest::{Edit, FactSource, Place, roles::Server},
@@ -19,6 +28,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `sentinel auth-pass` to the master's password.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
         "sentinel.conf: |\n  sentinel monitor m 10.0.0.1 6379 2\n  sentinel auth-pass m \
@@ -59,19 +69,20 @@ fn explain_monitor(
     let server = facts.server_of(sentinel);
     let FailedLogin { option, peer, peer_name } = failed_login(context, server, monitor)?;
 
-    let required = peer.config.setting("requirepass")?;
-    let needs_password = required.values.iter().any(|value| !value.is_empty());
+    let requirepass = peer.config.setting("requirepass")?;
+    let needs_password = requirepass.values.iter().any(|value| !value.is_empty());
     if !needs_password || facts.may_set(server, &["auth-user", "sentinel-user"]) {
         return None;
     }
 
-    let (mistake, place) = match ManifestFacts::sentinel_setting(server, option) {
-        Some(given) => {
-            let both_are_known = !given.open && !required.open;
-            if !both_are_known || given.values.last() == required.values.last() {
+    let (problem, place) = match ManifestFacts::sentinel_setting(server, option) {
+        Some(sentinel_password) => {
+            // A setting is `open` if only the running container knows a part of its value.
+            let both_are_known = !sentinel_password.open && !requirepass.open;
+            if !both_are_known || sentinel_password.values.last() == requirepass.values.last() {
                 return None;
             }
-            ("has another password", given.place.clone())
+            ("has another password", sentinel_password.place.clone())
         }
         None if option == "auth-pass" && !facts.may_set(server, &[option]) => {
             ("is missing", facts.monitor_line(server)?)
@@ -79,7 +90,7 @@ fn explain_monitor(
         None => return None,
     };
 
-    let why = format!("the Sentinels cannot log in to {peer_name}: `sentinel {option}` {mistake}");
+    let why = format!("the Sentinels cannot log in to {peer_name}: `sentinel {option}` {problem}");
     let fix = format!("Set `sentinel {option}` to the password of {peer_name}.");
     Some(Explanation::new(server, why).at(place).with_roles(context.view()).fix(fix))
 }
@@ -158,14 +169,14 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         sentinel_lines.iter().find(|(line, _)| line.starts_with("sentinel monitor"))?;
     let master_name = monitor_line.split_whitespace().nth(2)?;
 
-    let below = Place { line: monitor_place.line + 1, ..monitor_place };
+    let place_below = Place { line: monitor_place.line + 1, ..monitor_place };
     let has_line_below = sentinel_lines
         .iter()
-        .any(|(_, place)| place.file == below.file && place.line == below.line);
+        .any(|(_, place)| place.file == place_below.file && place.line == place_below.line);
     if !has_line_below {
         return None;
     }
 
     let new_line = format!("sentinel auth-pass {master_name} {password}");
-    Some(vec![Edit::Insert { place: below, lines: vec![new_line] }])
+    Some(vec![Edit::Insert { place: place_below, lines: vec![new_line] }])
 }

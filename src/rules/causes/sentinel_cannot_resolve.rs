@@ -1,4 +1,11 @@
 //! Rule: a Sentinel monitors a host name without `resolve-hostnames`, and exits.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A monitor in the manifests is a `sentinel monitor` line. A [`FactSource`] says how certain a
+//! finding is; its text, if any, is what the finding assumes.
 
 use crate::{
     base::products,
@@ -22,6 +29,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Add `sentinel resolve-hostnames yes`.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m redis-0.redis 6379 2",
         "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m redis-0.redis \
@@ -67,13 +75,14 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         !server.config.has_unknown_lines(),
         "its start script does not add that setting",
     );
+    // The less certain of two sources is the greater one.
     let source = config_source.max(ManifestFacts::image_source(server));
     Some(Explanation::new(server, why).at(monitor.place.clone()).fails(source))
 }
 
 /// Whether the newest version that the image may have is 6.2 or later.
 fn is_since_6_2(server: &Server) -> bool {
-    let [_, newest] = server.id.image.versions();
+    let [_oldest, newest] = server.id.image.versions();
     newest >= (6, 2)
 }
 
@@ -101,8 +110,8 @@ fn may_resolve_names(facts: &ManifestFacts<'_>, server: &Server) -> bool {
         || facts.may_set(server, &["resolve-hostnames"])
 }
 
-/// Whether the config has unknown lines that may come from outside the manifests, or from a script
-/// that replaces the name with an address.
+/// Whether lines of the config that the manifests do not show may solve the problem. Such lines may
+/// come from outside the manifests, or from a script that replaces the name with an address.
 fn unknown_lines_may_resolve(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     if !server.config.has_unknown_lines() {
         return false;

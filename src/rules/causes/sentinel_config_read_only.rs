@@ -1,4 +1,8 @@
 //! Rule: a Sentinel exits because its config file is mounted read-only.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
 
 use crate::{
     manifest::{Edit, roles::Server},
@@ -18,6 +22,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Copy the file to a writable volume at the start, and run Sentinel from the copy.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nsentinel: {command: [redis-sentinel, \
          /conf/sentinel.conf]}",
@@ -66,7 +71,8 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if uses_image_entrypoint {
         script.push(format!("[ \"$(id -u)\" != 0 ] || chown 999 {WRITABLE_COPY}"));
     }
-    let command_edit = facts.wrap_in_script(server, &script, "", |word| {
+    let extra_arguments = "";
+    let command_edit = facts.wrap_in_script(server, &script, extra_arguments, |word| {
         if word == path { WRITABLE_COPY.into() } else { word.clone() }
     })?;
 

@@ -1,4 +1,12 @@
 //! Rule: Sentinels still count peers whose pods were replaced, so the majority keeps growing.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `inspect` reports what a test run shows without any symptom, `check` finds
+//! the risk in the manifests alone, and `repair` returns the edits that remove the cause.
+//!
+//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
+//! Sentinel containers, at one poll of a run. A monitor in a view is what one Sentinel reports
+//! about its master.
 
 use crate::{
     manifest::{
@@ -28,6 +36,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     inspect,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
         "sentinel.conf: |\n  sentinel myid ID-FROM-THE-POD-NAME\n  sentinel monitor m 10.0.0.1 \
@@ -137,7 +146,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 /// Whether this Sentinel runs in the pods of Redis, and its old id stays behind when its pod is
 /// replaced.
 fn leaves_dead_id(facts: &ManifestFacts<'_>, server: &Server) -> bool {
-    // A new id at a known host name replaces the old id.
+    // If a Sentinel announces a host name that its peers know, its new id replaces the old one.
     let is_in_redis_pod = server.id.workload == facts.redis.server.id.workload;
     if !is_in_redis_pod || announces_host_name(facts, server) {
         return false;
@@ -196,13 +205,14 @@ fn opens_expanded_document(line: &str) -> bool {
 /// Inserts an `echo` of the id above each `echo "sentinel monitor …" >> FILE` of a script. Returns
 /// `None` if there is no such line, or if one of them cannot be edited safely.
 fn add_id_with_echo(lines: &[(String, Place)]) -> Option<Vec<Edit>> {
-    // After a continued line, the new line would take over the condition of the line above.
+    // If the line above ends in `&&` or the like, the new line would take over its condition.
     if lines.iter().any(|(line, _)| line.ends_with(['|', '&', '\\'])) {
         return None;
     }
 
     let mut edits = Vec::new();
     for (line, place) in lines {
+        // The lines inside a script have no column.
         let is_script_line = place.column == 0;
         if !is_script_line || !line.starts_with("echo \"sentinel monitor") {
             continue;

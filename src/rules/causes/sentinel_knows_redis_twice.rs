@@ -1,4 +1,12 @@
 //! Rule: a Sentinel lists one Redis twice, once by its host name and once by its IP address.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `predict` finds the risk in the manifests alone, and `repair` returns the
+//! edits that remove the cause.
+//!
+//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
+//! Sentinel containers, at one poll of a run. A monitor in the manifests is a `sentinel monitor`
+//! line.
 
 use crate::{
     manifest::{
@@ -27,6 +35,7 @@ pub(super) const RULE: CauseRule = CauseRule {
           to each pod's name, spelled as in `sentinel monitor`.",
     confirm,
     predict,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m redis-0.redis \
          6379 2",
@@ -74,6 +83,7 @@ fn find_replica_of_itself(view: &HealthView) -> Option<&Member> {
     None
 }
 
+/// Whether the replica occurs more than once in `run_ids`, the replicas that a Sentinel reaches.
 fn is_listed_twice(replica: &Member, run_ids: &[String]) -> bool {
     run_ids.iter().filter(|id| replica.run_id.as_ref() == Some(*id)).count() > 1
 }

@@ -1,4 +1,12 @@
 //! Rule: the address in `sentinel monitor` does not lead to the master, or not only to the master.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, and `check` finds the risk in the manifests alone.
+//!
+//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
+//! monitor in a view is what one Sentinel reports about its master. A monitor in the manifests is a
+//! `sentinel monitor` line. A [`FactSource`] says how certain a finding is; its text, if any, is
+//! what the finding assumes.
 
 use super::replica_cannot_connect::is_address_of_removed_pod;
 use crate::{
@@ -22,6 +30,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
           name.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m primary 6379 2",
         "sentinel.conf: sentinel monitor m redis 6379 2",
@@ -72,7 +81,7 @@ fn describe_wrong_address(
         return Some("a Service that leads to replicas");
     }
 
-    // The remaining mistakes only explain a Sentinel that has no master.
+    // The remaining kinds of wrong address only explain a Sentinel that has no master.
     if !context.has_problem(&[ProblemKind::SentinelWithoutMaster]) {
         return None;
     }
@@ -104,7 +113,8 @@ fn is_behind_service(facts: &ManifestFacts<'_>, member: &Member, host: &str) -> 
 /// Warns about Sentinels that monitor no Redis of the manifests.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     for sentinel in facts.sentinels() {
-        // If it names a Redis pod whose Service is missing, another rule reports that.
+        // This Sentinel names the right Redis pod. If only that pod's Service is missing, another
+        // rule reports it.
         if sentinel.server.names_as_master(&facts.redis.server) {
             continue;
         }
@@ -127,8 +137,8 @@ fn explain_loopback(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Ex
     }
 
     let workload = facts.workload(server)?;
-    let containers = workload.containers().filter(|container| !container.init).count();
-    let is_alone = containers == 1 && server.starts.len() == 1;
+    let container_count = workload.containers().filter(|container| !container.init).count();
+    let is_alone = container_count == 1 && server.starts.len() == 1;
     let shares_network =
         workload.object.shares_loopback() || facts.field(server, "hostNetwork").is_some();
     let config_is_known = server.id.image.is_official() && !server.config.has_unknown_lines();
@@ -148,12 +158,13 @@ fn explain_loopback(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Ex
 
 /// Reports a Sentinel that monitors a host name which the manifests do not provide.
 pub(in crate::rules) fn explain_unknown_master_host(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     sentinel: &Sentinel,
 ) -> Option<Explanation> {
-    let monitor = sentinel.stray_monitor(set)?;
+    // A stray monitor names a host that the manifests should provide, but do not.
+    let monitor = sentinel.stray_monitor(index)?;
     let service_elsewhere =
-        set.manifests.of_kind("Service").find(|service| names_service(&monitor.host, service));
+        index.manifests.of_kind("Service").find(|service| names_service(&monitor.host, service));
     let reason = match service_elsewhere {
         Some(service) => {
             format!("Service {} is in namespace {}", service.name(), service.namespace())

@@ -1,4 +1,12 @@
 //! Rule: too few Sentinels are left to agree on a failover.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `predict` finds the risk in the manifests alone, `check` adds a risk that
+//! only the command `check` reports, and `repair` returns the edits that remove the cause.
+//!
+//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
+//! Sentinel containers, at one poll of a run. A monitor in a view is what one Sentinel reports
+//! about its master. A monitor in the manifests is a `sentinel monitor` line.
 
 use crate::{
     manifest::{Edit, roles::Sentinel},
@@ -19,6 +27,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     predict,
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 4",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
@@ -55,6 +64,7 @@ fn explain_failed_quorum_probe(context: &SymptomContext<'_>) -> Option<Explanati
         .iter()
         .rfind(|warning| warning.object == problem.pod && mentions_quorum(&warning.message))?;
 
+    // The manifests show why the quorum cannot be reached, and the probe confirms it.
     let Explanation { subject, why, place, fix, .. } = predict(context.facts).pop()?;
     let explanation = Explanation { subject, place, fix, ..context.explain(why) };
     Some(explanation.quote(warning.message.as_str()))
@@ -72,10 +82,10 @@ fn explain_failed_failover(context: &SymptomContext<'_>) -> Option<Explanation> 
     let server = facts.server_of(sentinel);
 
     let total = before.sentinels().count() as u64;
-    let voters = context.voter_count();
+    let voter_count = context.voter_count();
     let quorum = monitor.quorum;
     let majority = majority_of(total);
-    if voters >= quorum.max(majority) {
+    if voter_count >= quorum.max(majority) {
         return None;
     }
 
@@ -83,14 +93,15 @@ fn explain_failed_failover(context: &SymptomContext<'_>) -> Option<Explanation> 
         format!("the quorum is {quorum} and there are {total} Sentinels")
     } else {
         format!(
-            "{voters} of {total} Sentinels were left, and a failover needs the quorum of {quorum} \
-             and a majority of {majority}"
+            "{voter_count} of {total} Sentinels were left, and a failover needs the quorum of \
+             {quorum} and a majority of {majority}"
         )
     };
     let explanation = Explanation::new(server, why).with_roles(context.view());
 
-    // Blame the quorum, else the number of Sentinels, else their placement.
-    let quorum_is_too_high = voters >= majority || (quorum > total && total >= MIN_SENTINELS);
+    // Blame the quorum if it is too high. Otherwise blame the number of Sentinels, and last their
+    // placement.
+    let quorum_is_too_high = voter_count >= majority || (quorum > total && total >= MIN_SENTINELS);
     if quorum_is_too_high {
         let fix = format!("Set the quorum to {majority}.");
         return Some(explanation.at(facts.monitor_line(server)).fix(fix));
@@ -199,7 +210,8 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         if u64::from(quorum) > majority {
             let old_text = format!(" {port} {quorum}");
             let new_text = format!(" {port} {majority}");
-            edits.push(Edit::replace(&monitor.place, "monitor", &old_text, new_text));
+            let after_word = "monitor";
+            edits.push(Edit::replace(&monitor.place, after_word, &old_text, new_text));
         }
     }
     Some(edits)

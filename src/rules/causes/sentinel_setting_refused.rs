@@ -2,6 +2,12 @@
 //!
 //! Start scripts often fill in parts of the config. A mistake is reported only if the wrong words
 //! are written literally in the manifests, so that no script can correct them.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
     manifest::{
@@ -24,6 +30,7 @@ pub(super) const RULE: CauseRule = CauseRule {
           it.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: |\n  sentinel monitor m 10.0.0.1 6379 2\n  sentinel parallel-syncs other 1",
         "sentinel.conf: |\n  sentinel parallel-syncs m 1\n  sentinel monitor m 10.0.0.1 6379 2",
@@ -89,7 +96,7 @@ impl RefusedSetting<'_> {
         &self.setting.values[0]
     }
 
-    /// Returns the master's name. Only for an option whose first argument is one.
+    /// Returns the master's name. Call it only for an option whose first argument is such a name.
     fn master_name(&self) -> &str {
         &self.setting.values[1]
     }
@@ -152,13 +159,15 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let why = format!("Sentinel would not start: {}", refused.reason());
     let explanation = Explanation::new(server, why).at(refused.setting.place.clone());
-    Some(explanation.fix(refused.advice()).fails(line_source.max(version_source)))
+    let less_certain_source = line_source.max(version_source);
+    Some(explanation.fix(refused.advice()).fails(less_certain_source))
 }
 
 /// Corrects a misspelt option or master name, if the intended one is known.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let refused = find_refused_setting(facts)?;
     let place = &refused.setting.place;
+    // `Edit::replace` takes the text after which to search, the old text and the new text.
     let edit = match refused.mistake {
         LineMistake::UnknownOption { intended } => {
             Edit::replace(place, "", refused.option(), intended?)
@@ -199,6 +208,8 @@ fn find_in_server<'a>(facts: &ManifestFacts<'_>, server: &'a Server) -> Option<R
     for setting in settings {
         let words = &setting.values;
         let Some(mistake) = find_mistake(words, &masters) else { continue };
+        // The first word is the option. For an option of a master, the second is that master's
+        // name.
         let is_certain = match mistake {
             LineMistake::UnknownOption { .. } => source.has_literal_words(&words[..1]),
             LineMistake::UnknownMaster { .. } => {

@@ -1,4 +1,11 @@
 //! Rule: several Sentinels have the same id, so they ignore each other.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
+//! monitor in a view is what one Sentinel reports about its master.
 
 use crate::{
     manifest::{
@@ -25,6 +32,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Remove `sentinel myid` from the file that they share, or derive it from the pod's name.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: |\n  sentinel myid 0123456789abcdef0123456789abcdef01234567\n  sentinel \
          monitor m 10.0.0.1 6379 2",

@@ -1,4 +1,9 @@
 //! Rule: `daemonize yes` puts Redis or Sentinel in the background, which ends its container.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, and `check` finds the risk in the manifests alone.
+//!
+//! A member is a Redis or Sentinel container in a run.
 
 use crate::{
     base::products,
@@ -17,6 +22,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `daemonize no`.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "redis.conf: daemonize yes",
         "redis.conf: daemonize yes\ncontainer: {args: [/conf/redis.conf, --daemonize, 'no']}",
@@ -24,11 +30,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+const DAEMONIZES_BY_DEFAULT: bool = false;
+
 /// Explains a container that crash-loops with exit code 0.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
     let exited_with_zero = matches!(context.member()?.last_exit, Some((_, 0)));
-    if !exited_with_zero || !context.server().config.is_on("daemonize", false) {
+    if !exited_with_zero || !context.server().config.is_on("daemonize", DAEMONIZES_BY_DEFAULT) {
         return None;
     }
 
@@ -51,7 +59,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 /// only the official image counts.
 fn daemonizes(server: &Server) -> bool {
     server.id.image.is_official()
-        && server.config.is_on("daemonize", false)
+        && server.config.is_on("daemonize", DAEMONIZES_BY_DEFAULT)
         && server.config.unknown("daemonize").is_none()
 }
 
@@ -59,10 +67,12 @@ fn daemonizes(server: &Server) -> bool {
 /// may keep the container alive.
 fn is_last_command(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     let scripts = facts.scripts(server);
-    let Some(last) = scripts.last().and_then(|script| script.start.last()) else { return false };
+    let Some(last_command) = scripts.last().and_then(|script| script.start.last()) else {
+        return false;
+    };
 
     let starts_server = ["-server", "-sentinel"]
         .iter()
-        .any(|suffix| products::is_redis_with(last.program(), suffix));
+        .any(|suffix| products::is_redis_with(last_command.program(), suffix));
     server.starts.len() == 1 && starts_server
 }

@@ -1,4 +1,11 @@
 //! Rule: a Service selects both the master and its replicas, so some writes get `READONLY`.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `predict` finds the risk in the manifests alone, `check` adds a risk that
+//! only the command `check` reports, and `repair` returns the edits that remove the cause.
+//!
+//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
+//! [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
 
 use crate::{
     manifest::{
@@ -20,6 +27,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     predict,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "spec: {replicas: 3}\ncontainer: {args: [sh, -c, '[ $HOSTNAME = redis-0 ] || set -- \
          --replicaof redis-0.peers 6379; exec redis-server $@']}",
@@ -34,14 +42,16 @@ const POD_NAME_VARIABLES: [&str; 4] = ["HOSTNAME", "ORDINAL", "POD_NAME", "POD_I
 
 /// Explains writes that got `READONLY` through a Service.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    if let SymptomKind::ReadOnlyService { sample } = context.symptom.kind {
-        let sample = context.observation.services.get(sample)?;
+    // A sample is the run's record of its test of one Service.
+    if let SymptomKind::ReadOnlyService { sample: sample_index } = context.symptom.kind {
+        let sample = context.observation.services.get(sample_index)?;
         return explain_refused_writes(context, &sample.service, sample.application.as_deref());
     }
 
     // Otherwise the symptom must be that the run's own writes got this error.
     context.write_error_with_code("READONLY")?;
-    explain_refused_writes(context, context.observation.route.service()?, None)
+    let application = None;
+    explain_refused_writes(context, context.observation.route.service()?, application)
 }
 
 /// Blames the Service's selector. `application` is the workload that writes through it, if known.
@@ -58,7 +68,8 @@ fn explain_refused_writes(
     Some(context.explain(why).about(service, "/spec/selector").with_roles(context.view()))
 }
 
-/// Warns about a Service that selects replicas. With Sentinels, only if a client uses the Service.
+/// Warns about a Service that selects replicas. If Sentinels watch this Redis, it warns only if a
+/// client uses that Service.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let service = mixed_services(facts)
         .into_iter()
@@ -73,7 +84,7 @@ fn has_client(facts: &ManifestFacts<'_>, service: &ServicePort) -> bool {
 
 /// Warns if clients outside the manifests probably use the Service instead of the Sentinels.
 ///
-/// A run misses this, because it asks the Sentinels if the manifests have no client.
+/// A run misses this: where the manifests have no client, the run's own clients ask the Sentinels.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     if let Some(service) = mixed_services(facts).first()
         && clients_may_bypass_sentinels(facts)

@@ -1,5 +1,11 @@
 //! Rule: a server takes its port from a variable such as `REDIS_PORT`, which Kubernetes sets to the
 //! URL of a Service.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A [`FactSource`] says how certain a finding is.
 
 use crate::{
     manifest::{
@@ -20,6 +26,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `enableServiceLinks: false` in the pod, or set the variable in the container.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "container: {args: [sh, -c, 'exec redis-server --port ${REDIS_PORT:-6379}']}",
         "container: {args: [sh, -c, 'exec redis-server --port ${REDIS_PORT:-6379}']}\npod: \
@@ -89,7 +96,8 @@ fn may_override(container: &Container<'_>, variable: &str) -> bool {
 
 /// Sets `enableServiceLinks: false` in the workload that the finding is about.
 fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    let workload = facts.workload(facts.server(&finding.subject, ""))?;
+    let any_container = "";
+    let workload = facts.workload(facts.server(&finding.subject, any_container))?;
     let pointer = format!("{}/enableServiceLinks", workload.pod_spec());
     Some(vec![Edit::set(workload.object, &pointer, false)])
 }

@@ -1,4 +1,7 @@
 //! Rule: Redis runs with a different value for a setting than the manifests declare.
+//!
+//! This is one of the rules that name the cause of a failure. `inspect` reports what a test run
+//! shows without any symptom.
 
 use crate::{
     manifest::roles::{self, Server, Setting},
@@ -62,6 +65,7 @@ fn find_ineffective_line<'s>(
     actual: &str,
 ) -> Option<&'s Setting> {
     for setting in server.config.settings(name).iter().rev() {
+        // A setting is `open` if only the running container knows a part of its value.
         let is_known = !setting.open;
         if !is_known || is_image_default(facts, server, setting) {
             continue;

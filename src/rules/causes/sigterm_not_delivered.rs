@@ -1,4 +1,11 @@
 //! Rule: Redis is the child of a shell, never gets SIGTERM, and is killed without saving.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `explain_sign` explains a side effect of a run, such as a killed container,
+//! `check` finds the risk in the manifests alone, and `repair` returns the edits that remove the
+//! cause.
+//!
+//! The event is the disruption that a run tests. A hint is a finding of low severity.
 
 use crate::{
     manifest::{
@@ -25,7 +32,9 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     explain_sign,
     check,
+    // With this cause, only a run can show whether Redis keeps its data at these events.
     doubts: &[Event::ContainerTerminated, Event::Rollout],
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "container: {args: [sh, -c, 'echo start; redis-server']}",
         "container: {args: [sh, -c, 'echo start; exec redis-server']}",
@@ -139,12 +148,14 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
             continue;
         }
 
-        // The edit would change the first mention of the program, such as one in a message.
+        // The edit changes the first mention of the program in the line. Give up if that is an
+        // earlier one, such as in a message.
         let program = &line[command.program];
         if before_program.contains(program) {
             return None;
         }
-        edits.push(Edit::replace(&place, "", program, format!("exec {program}")));
+        let after_text = "";
+        edits.push(Edit::replace(&place, after_text, program, format!("exec {program}")));
     }
     Some(edits)
 }

@@ -1,4 +1,10 @@
 //! Rule: without the append-only file, a killed Redis loses the writes since its last snapshot.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! The event is the disruption that a run tests.
 
 use crate::rules::{
     Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
@@ -13,6 +19,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
           empty. Then set `appendonly yes`.",
     confirm,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some(["redis.conf: appendonly no", "redis.conf: save 60 1"]),
     repair: Some(super::persistence_off::repair),
     ..CauseRule::UNKNOWN

@@ -1,4 +1,11 @@
 //! Rule: the old master keeps taking writes after a replica was promoted (split brain).
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `inspect` reports what a test run shows without any symptom, `check` finds
+//! the risk in the manifests alone, and `repair` returns the edits that remove the cause.
+//!
+//! The event is the disruption that a run tests. A view is the state of all members, the Redis and
+//! Sentinel containers, at one poll of a run.
 
 use crate::{
     manifest::Edit,
@@ -20,6 +27,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     confirm,
     inspect,
     check,
+    // A change to healthy manifests that triggers the rule, and a similar one that does not.
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 1",
@@ -80,6 +88,7 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
     let SplitBrainLimit::DisabledBy(setting) = split_brain_limit(facts, observation) else {
         return Vec::new();
     };
+    // The rule about a handover without a pause explains this split brain.
     if super::handover_without_pause::explain_lossy_handover(facts, observation).is_some() {
         return Vec::new();
     }
@@ -119,7 +128,7 @@ fn effective_value<'a>(
     running.map(String::as_str).or_else(|| facts.redis.server.config.value(name))
 }
 
-/// Blames this setting of the first master, like the finding for a lost write.
+/// Blames this setting of the first master, at the same location as the finding for a lost write.
 pub(super) fn blame_master_setting(
     facts: &ManifestFacts<'_>,
     observation: &EventObservation,

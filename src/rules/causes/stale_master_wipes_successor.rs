@@ -3,6 +3,12 @@
 //!
 //! The *successor* is the Redis that the Sentinels promoted. The *stale master* is the old master,
 //! which has returned and has not been demoted yet.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, and `repair` returns the edits that remove the cause.
+//!
+//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
+//! monitor in a view is what one Sentinel reports about its master.
 
 use crate::{
     rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation, start_script},
@@ -55,11 +61,11 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 /// Returns the master of the latest failover, and another Redis that reports itself as master.
 fn successor_and_stale_master(view: &HealthView) -> Option<(&Member, &Member)> {
-    let (_, latest) = view
+    let (_, latest_monitor) = view
         .monitors()
         .filter(|(_, monitor)| monitor.epoch > 0)
         .max_by_key(|(_, monitor)| monitor.epoch)?;
-    let (successor, _) = view.masters().find(|(master, _)| latest.names(master))?;
+    let (successor, _) = view.masters().find(|(master, _)| latest_monitor.names(master))?;
     let (stale, _) = view.masters().find(|(master, _)| master.pod != successor.pod)?;
     Some((successor, stale))
 }
@@ -71,11 +77,14 @@ fn is_replica(view: &HealthView, member: &Member) -> bool {
 /// Whether the successor's pod runs a new process that is in sync with the stale master.
 fn restarted_as_replica(view: &HealthView, successor: &Member, stale: &Member) -> bool {
     // Look the stale master up again: it changes its replication id when it gets its first replica.
-    let Some((_, master)) = view.masters().find(|(member, _)| member.run_id == stale.run_id) else {
+    let Some((_, stale_status)) = view.masters().find(|(member, _)| member.run_id == stale.run_id)
+    else {
         return false;
     };
 
     view.replicas()
         .filter(|(member, _)| member.pod == successor.pod && member.run_id != successor.run_id)
-        .any(|(_, redis)| redis.link_up && redis.replication_id == master.replication_id)
+        .any(|(_, replica_status)| {
+            replica_status.link_up && replica_status.replication_id == stale_status.replication_id
+        })
 }
