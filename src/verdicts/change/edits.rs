@@ -1,4 +1,9 @@
-//! Records how a change edits a team's guarantees (the Gherkin Rules) and their exemptions.
+//! Records how a change edits a team's guarantees and their exemptions.
+//!
+//! `gate` compares two versions of the manifests: the base and the change. A guarantee is a Gherkin
+//! Rule with its scenarios. An exemption is an entry of the config file that excuses a system from
+//! one guarantee. A remark is a note in the report, and a `Turn` says whether a result got better
+//! or worse.
 
 use super::{Change, Changes, Found, Turn};
 use crate::{
@@ -11,7 +16,9 @@ use serde::Serialize;
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct RuleEdit {
     pub(crate) system: String,
+    /// The id of the guarantee, such as `MCP-P5`.
     pub(crate) id: String,
+    /// The Rule's name, which states the guarantee in one sentence.
     pub(crate) promise: String,
     pub(crate) edit: EditKind,
     /// The lines that only the base has.
@@ -20,17 +27,18 @@ pub(crate) struct RuleEdit {
     pub(crate) after: Vec<String>,
 }
 
+/// The way in which a change edits a Rule. A draft is a Rule without a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum EditKind {
     Added,
-    /// It keeps its scenarios and gets more.
+    /// The Rule keeps its scenarios and gets more.
     Extended,
-    /// A scenario is altered or removed, so it may promise less.
+    /// A scenario is altered or removed, so the Rule may promise less.
     Edited,
-    /// Only its name or its id differs.
+    /// Only the Rule's name or id differs.
     Reworded,
-    /// Another Rule or system has its scenarios.
+    /// The Rule's scenarios now belong to another Rule or system.
     Moved,
     Removed,
     DraftAdded,
@@ -38,6 +46,8 @@ pub(crate) enum EditKind {
 }
 
 impl Change {
+    /// Creates the result for a guarantee that only the base has. Such a result leaves the change
+    /// undecided.
     pub(super) fn for_removed_rule(system: &str, id: &str, promise: &str) -> Self {
         Self {
             system: system.to_owned(),
@@ -54,7 +64,8 @@ impl Change {
 }
 
 impl Changes {
-    /// A removed Rule leaves the change undecided, even if none of its scenarios has run.
+    /// Adds a result for each removed Rule that has none yet. A removed Rule thus leaves the change
+    /// undecided, even if none of its scenarios has run.
     pub(crate) fn add_removed_rules(&mut self) {
         for rule in self.rules.iter().filter(|rule| rule.edit == EditKind::Removed) {
             let RuleEdit { system, id, promise, .. } = rule;
@@ -66,19 +77,25 @@ impl Changes {
         }
     }
 
-    /// Adds a remark for each exemption. A new exemption counts as a removed Rule. No exemption
-    /// excuses a result that got worse.
+    /// Adds a remark for each exemption, and drops the results that it excuses. `old` and `new` are
+    /// the settings of the base and of the change.
+    ///
+    /// A new exemption counts as a removed Rule. No exemption excuses a result that got worse.
     pub(crate) fn add_exemptions(&mut self, old: &Systems, new: &Systems) {
         for exemption in &new.exemptions {
             let Exemption { system, guarantee, .. } = exemption;
             let is_exempted =
                 |change: &Change| change.system == *system && change.subject == *guarantee;
             self.remarks.push(exemption.to_string());
-            if old.exemption(system, guarantee).is_some() {
+
+            let is_in_base = old.exemption(system, guarantee).is_some();
+            if is_in_base {
                 self.changes.retain(|change| !is_exempted(change) || change.turn != Turn::AsBad);
                 continue;
             }
-            // A worse result stays beside it, because a repetition may withdraw that.
+
+            // A worse result stays, and the exemption gets a result of its own beside it, because
+            // a second run may withdraw the worse result.
             self.changes.retain(|change| !is_exempted(change) || change.turn == Turn::Worse);
             let removed = Change::for_removed_rule(system, guarantee, "a new exemption");
             self.changes.push(Change {
@@ -98,8 +115,8 @@ impl Changes {
             .collect()
     }
 
-    /// Adds a remark on something that blocks nothing and was not tested. The heading is then not
-    /// green.
+    /// Adds a remark about something that was not tested, but does not block the change. The
+    /// heading of the report is then not green.
     pub(crate) fn leave_out(&mut self, remark: String) {
         self.remarks.push(remark);
         self.is_partial = true;

@@ -1,5 +1,10 @@
 //! The result of each event on each Redis, reduced to the facts that a comparison needs, and the
 //! rules by which two such results are compared.
+//!
+//! `gate` compares two versions of the manifests: the base (`old`) and the change (`new`). An event
+//! is a disruption, such as a deleted pod. Its `Fate` says what became of the acknowledged writes,
+//! and its findings are the problems that it showed. [`Found`] wraps the fate in one version. A
+//! [`Turn`] says how the two versions compare, and turns sort with the worst first.
 
 use super::{Change, Found, Turn};
 use crate::{
@@ -21,9 +26,10 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Identifies the same result in both versions.
+/// Identifies one event on one Redis, so that its results in both versions can be matched.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct EventKey {
+    /// The workload, such as `StatefulSet shop/redis`.
     pub(super) redis: String,
     container: String,
     /// The event in words, such as `pod deleted`.
@@ -39,23 +45,27 @@ pub(super) struct ComparedEvent {
     pub(super) key: EventKey,
     pub(super) event: Event,
     pub(super) result: Found,
+    /// The reasons for the result, as the report shows them.
     pub(super) why: Vec<String>,
+    /// The first line of the manifests that a cause points to.
     pub(super) place: Option<Place>,
-    /// Indices into the findings of its verdict.
+    /// The event's findings, as indices into the findings of the verdict.
     pub(super) findings: Vec<usize>,
-    /// The ids of the errors among them.
+    /// The ids of the event's findings that are errors.
     pub(super) errors: Vec<String>,
-    /// The ids of the warnings among them that the run proved.
+    /// The ids of the event's warnings that the run proved, rather than predicted.
     pub(super) observed: Vec<String>,
-    /// Whether every attempt of each connection worked. Untested connections are missing.
+    /// For each connection, whether every attempt worked. Untested connections are missing.
     pub(super) connections: BTreeMap<ClientAndSetting, bool>,
-    /// Whether each application listens again; `None` if it was not tested.
+    /// For each worker, whether it listens to Redis again; `None` if it was not tested. A worker is
+    /// an application of the manifests that ran during the event.
     pub(super) workers: BTreeMap<String, Option<bool>>,
     /// One of the findings says that something was not tested.
     pub(super) untested: bool,
-    /// Why the kept writes prove nothing, unless the user has accepted that.
+    /// Why the writes may be lost in another run, although this run kept them. A race that the user
+    /// has accepted is no such reason.
     pub(super) doubt: Option<Doubt>,
-    /// A race that can lose writes is among its findings, if only as a prediction.
+    /// One of the findings is a race that can lose writes. A predicted race counts too.
     has_race: bool,
     /// No write from before the event was kept.
     lost_everything: bool,
@@ -65,9 +75,9 @@ pub(super) struct ComparedEvent {
     pub(super) accepted: bool,
     /// The user has declared the Redis a cache.
     pub(super) may_lose_data: bool,
-    /// The event exists only for deployments with several pods, or runs only on request.
+    /// The event needs several pods or a backup to restore, or runs only on request.
     pub(super) optional: bool,
-    /// It is optional and cannot be tried here, unlike other events of this Redis.
+    /// The event is optional and could not be tried, although other events of this Redis were.
     pub(super) inapplicable: bool,
 }
 
@@ -77,12 +87,12 @@ impl ComparedEvent {
         self.event.traits().replacement == Some(PodReplacement::ByStrategy)
     }
 
-    /// Adjusts a result to the use of this Redis: a cache that loses writes counts as keeping them.
-    pub(super) fn for_use(&self, found: Found) -> Found {
-        if self.may_lose_data && found == Found::Fate(survival::Fate::Loses) {
+    /// Returns `result`, except that a declared cache that loses writes counts as keeping them.
+    pub(super) fn for_use(&self, result: Found) -> Found {
+        if self.may_lose_data && result == Found::Fate(survival::Fate::Loses) {
             Found::Fate(survival::Fate::Keeps)
         } else {
-            found
+            result
         }
     }
 
@@ -93,14 +103,15 @@ impl ComparedEvent {
             && self.errors.is_empty()
     }
 
-    /// Whether its data matters, and is in doubt for a reason that the base does not have.
+    /// Whether the data of this Redis matters, and the kept writes are in doubt for a reason that
+    /// the base does not have.
     pub(super) fn has_new_doubt(&self, old: Option<&Self>) -> bool {
-        // A base that did not start could not show its race.
-        let is_old_race =
+        // A base that did not start could not show a race, so it is assumed to have had one.
+        let base_may_have_race =
             old.is_some_and(|old| old.doubt == Some(Doubt::Race) || old.has_race || old.unstarted);
         match self.doubt {
             None => false,
-            Some(Doubt::Race) if is_old_race => false,
+            Some(Doubt::Race) if base_may_have_race => false,
             Some(_) => !self.may_lose_data,
         }
     }
@@ -114,6 +125,7 @@ impl ComparedEvent {
     }
 
     /// Compares this result with that of the base. `old` is `None` if the base has none.
+    /// `has_new_error` says whether this result has an error that the base does not have.
     pub(super) fn compare_with(&self, old: Option<&Self>, has_new_error: bool) -> Turn {
         let mut turn = self.turn_by_fate_and_errors(old.map(|old| old.result), has_new_error);
         if let Some(old) = old {
@@ -131,23 +143,24 @@ impl ComparedEvent {
     fn adjust_for_causes(&self, mut turn: Turn, old: &Self) -> Turn {
         let traits = self.event.traits();
 
-        // An isolated master gets writes for seconds, so a new cause of loss there is no accident
-        // of timing.
+        // An isolated master goes on taking writes for seconds. So if only the change has a cause
+        // of loss at that event, the difference is not an accident of timing.
         let has_new_cause = old.observed.is_empty() && !self.observed.is_empty();
         let loses_when_isolated = traits.master == Some(MasterFault::Isolated) && has_new_cause;
         if turn == Turn::Same && !self.may_lose_data && loses_when_isolated {
             turn = Turn::Worse;
         }
 
-        // A Redis that was killed at a limit never got as far as evicting.
+        // The base was killed at its memory limit before it could evict keys. So a change that
+        // fixes this error is better, even though it now loses keys.
         let errors_are_fixed = self.errors.is_empty() && !old.errors.is_empty();
         if turn == Turn::Worse && traits.fills == Some(Fills::Memory) && errors_are_fixed {
             turn = Turn::Better;
         }
 
-        let syncs_less = self.has_observed(rule_ids::APPENDFSYNC_NO)
+        let syncs_less_often = self.has_observed(rule_ids::APPENDFSYNC_NO)
             && old.has_observed(rule_ids::APPENDFSYNC_EVERYSEC);
-        if turn == Turn::AsBad && syncs_less {
+        if turn == Turn::AsBad && syncs_less_often {
             turn = Turn::Worse;
         }
 
@@ -161,20 +174,22 @@ impl ComparedEvent {
         turn
     }
 
-    /// A lucky run does not count as an improvement.
+    /// Corrects a good `turn` that may be due to a lucky run. Luck does not count as an
+    /// improvement.
     fn without_luck(&self, turn: Turn, old: Option<&Self>) -> Turn {
-        let is_lucky = self.doubt == Some(Doubt::Race) && !self.may_lose_data;
+        let may_be_lucky = self.doubt == Some(Doubt::Race) && !self.may_lose_data;
         match turn {
-            Turn::Better if is_lucky && old.is_some_and(Self::lost_race) => Turn::AsBad,
-            // An unlucky run would be no worse than that.
+            Turn::Better if may_be_lucky && old.is_some_and(Self::lost_race) => Turn::AsBad,
+            // Even an unlucky run could not be worse than a base that lost everything.
             Turn::Better if old.is_some_and(|old| old.lost_everything) => turn,
             Turn::Same | Turn::Better | Turn::New if self.has_new_doubt(old) => Turn::Unknown,
             _ => turn,
         }
     }
 
-    /// Worse if a worker that listened again in the base no longer does, and unknown if a worker
-    /// was not tested. `None` if the workers do not affect the comparison.
+    /// Returns `Worse` if a worker listened again after the event in the base and no longer does,
+    /// and `Unknown` if a worker was not tested. Returns `None` if the workers do not affect the
+    /// comparison.
     fn turn_of_workers(&self, old: Option<&Self>) -> Option<Turn> {
         let listened_before: Vec<&String> = old
             .iter()
@@ -182,22 +197,25 @@ impl ComparedEvent {
             .filter(|(_, listens)| **listens == Some(true))
             .map(|(name, _)| name)
             .collect();
-        let any_is_now = |state: Option<bool>| {
-            listened_before.iter().any(|name| self.workers.get(*name) == Some(&state))
-        };
-        if any_is_now(Some(false)) {
+        let any_stopped_listening =
+            listened_before.iter().any(|name| self.workers.get(*name) == Some(&Some(false)));
+        if any_stopped_listening {
             return Some(Turn::Worse);
         }
 
-        let has_none_left =
+        let has_newly_untested_worker =
+            listened_before.iter().any(|name| self.workers.get(*name) == Some(&None));
+        let no_worker_is_tested_now =
             !listened_before.is_empty() && self.workers.values().all(Option::is_none);
         let is_partly_untested = self.untested && !self.workers.is_empty();
-        if any_is_now(None) || has_none_left || is_partly_untested {
+        if has_newly_untested_worker || no_worker_is_tested_now || is_partly_untested {
             return Some(Turn::Unknown);
         }
         None
     }
 
+    /// Combines this result with the base's result `before` into one entry of the comparison.
+    /// `findings` holds indices into the findings of the whole comparison.
     pub(super) fn into_change(
         self,
         system: &str,
@@ -218,8 +236,10 @@ impl ComparedEvent {
         }
     }
 
-    /// Compares the fates. An error among the findings may overrule them.
+    /// Compares the fate in the base (`before`) with the fate in the change. An error among the
+    /// findings may overrule the fates.
     fn turn_by_fate_and_errors(&self, before: Option<Found>, has_new_error: bool) -> Turn {
+        // An improvement always counts. Otherwise the lost writes of a cache are ignored.
         let turn = match Turn::between(before, Some(self.result)) {
             Turn::Better => Turn::Better,
             _ => Turn::between(
@@ -232,7 +252,7 @@ impl ComparedEvent {
         }
 
         if self.errors.is_empty() {
-            // Whether the old Redis saves before a force-deleted pod is replaced is a race.
+            // When a pod is force-deleted, the old Redis races to save before the new one starts.
             let is_race = self.event.traits().replacement == Some(PodReplacement::Forced)
                 && self.observed == [rule_ids::PODS_OVERLAP];
             return if turn == Turn::Worse && is_race { Turn::AsBad } else { turn };
@@ -240,18 +260,19 @@ impl ComparedEvent {
 
         if has_new_error {
             // A base that was not tried or did not start could not show the error.
-            let was_hidden = matches!(
+            let base_could_hide_error = matches!(
                 before,
                 Some(Found::Fate(survival::Fate::NotTried | survival::Fate::NeverStarts))
             );
-            if !was_hidden {
+            if !base_could_hide_error {
                 return Turn::Worse;
             }
             let base_is_unknown = before.and_then(Found::rank).is_none();
             return if turn == Turn::Better && base_is_unknown { Turn::Unknown } else { turn };
         }
 
-        // Whether a Redis comes back from the same error at a limit is a matter of timing.
+        // The base has the same errors. Whether Redis recovers from them at a limit, such as a full
+        // volume, is a matter of timing. Only opt-in events test such limits.
         if turn == Turn::Worse && self.event.is_on_request() {
             return Turn::AsBad;
         }
@@ -266,29 +287,31 @@ impl ComparedEvent {
 /// Returns the result of each event on each Redis of a verdict.
 pub(super) fn event_results(verdict: &Verdict) -> Vec<ComparedEvent> {
     let mut results = Vec::new();
-    let reported = verdict.findings();
+    let all_findings = verdict.findings();
     for redis in verdict.survivals() {
         for (event, result) in &redis.results {
-            results.push(summarize(&redis, *event, result, &reported));
+            results.push(summarize(&redis, *event, result, &all_findings));
         }
     }
     results
 }
 
-/// Reduces the result of one event. `reported` holds all findings of the verdict.
+/// Reduces the result of one event to the facts that a comparison needs. `all_findings` holds the
+/// findings of the whole verdict.
 fn summarize(
     redis: &survival::Survivals<'_>,
     event: Event,
     result: &survival::Outcome<'_>,
-    reported: &[Reported],
+    all_findings: &[Reported],
 ) -> ComparedEvent {
-    let indices = result.explained_by(reported);
-    let findings: Vec<&Finding> = indices.iter().map(|&index| &reported[index].finding).collect();
-    let proven: Vec<&Finding> =
+    let finding_indices = result.explained_by(all_findings);
+    let findings: Vec<&Finding> =
+        finding_indices.iter().map(|&index| &all_findings[index].finding).collect();
+    let proven_findings: Vec<&Finding> =
         findings.iter().copied().filter(|finding| finding.basis == Basis::Observed).collect();
     let errors = ids_with_severity(&findings, Severity::Error);
-    let all_proven_are_accepted = proven.iter().all(|finding| finding.accepted.is_some());
-    let accepted = !proven.is_empty() && all_proven_are_accepted && errors.is_empty();
+    let all_proven_are_accepted = proven_findings.iter().all(|finding| finding.accepted.is_some());
+    let accepted = !proven_findings.is_empty() && all_proven_are_accepted && errors.is_empty();
 
     let is_race_accepted =
         findings.iter().any(|finding| is_race(finding) && finding.accepted.is_some());
@@ -297,10 +320,11 @@ fn summarize(
         doubt => doubt,
     };
 
-    // The result of a stalled machine says nothing about the change.
-    let is_broken = result.standing == Standing::Broken;
-    let stall = if is_broken { result.details.stalled.as_deref() } else { None };
-    let reason = result.reason.or(stall).map(str::to_owned);
+    // `Broken` means that the test itself failed, for example because the machine stalled. Such a
+    // result says nothing about the change, so it counts as not tried.
+    let is_test_broken = result.standing == Standing::Broken;
+    let stall_evidence = if is_test_broken { result.details.stalled.as_deref() } else { None };
+    let reason = result.reason.or(stall_evidence).map(str::to_owned);
     let reason = reason.or(doubt.map(|doubt| doubt.to_string()));
     let causes = collect_causes(redis, result, &findings);
 
@@ -308,6 +332,7 @@ fn summarize(
         || event.is_on_request()
         || event.spec().needs == EventNeeds::Restore;
     let any_tried = redis.results.values().any(|other| other.fate != survival::Fate::NotTried);
+    // The standings after `NotProven` mean that the test was left out on purpose, broke or failed.
     let cannot_run =
         result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven;
 
@@ -320,12 +345,12 @@ fn summarize(
             event: event.words(),
         },
         event,
-        result: Found::Fate(if is_broken { survival::Fate::NotTried } else { result.fate }),
+        result: Found::Fate(if is_test_broken { survival::Fate::NotTried } else { result.fate }),
         why: causes.iter().map(ToString::to_string).chain(reason).collect(),
         place: causes.into_iter().find_map(|cause| cause.place),
-        findings: indices,
+        findings: finding_indices,
         errors,
-        observed: ids_with_severity(&proven, Severity::Warning),
+        observed: ids_with_severity(&proven_findings, Severity::Warning),
         connections: connection_results(&result.details),
         workers: workers
             .map(|worker| (worker.workload.clone(), worker.listens.verdict()))
@@ -356,7 +381,8 @@ fn ids_with_severity(findings: &[&Finding], severity: Severity) -> Vec<String> {
         .collect()
 }
 
-/// Returns the causes of a result. If it has none, its serious findings serve as causes.
+/// Returns the causes of a result. If it has none, its errors serve as causes. So do its findings
+/// about untested things, unless the result already says why the event was not tried.
 fn collect_causes(
     redis: &survival::Survivals<'_>,
     result: &survival::Outcome<'_>,

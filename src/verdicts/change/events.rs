@@ -1,4 +1,9 @@
 //! Compares the base with the change, event by event, and judges the upgrade from one to the other.
+//!
+//! The base (`before`, `old`) and the change (`after`, `new`) are two versions of the manifests. An
+//! event is a disruption, such as a deleted pod. An upgrade applies the change to a running base. A
+//! `Verdict` holds the results of one run, and a `Turn` says whether a result got better or worse.
+//! A remark is a note in the report.
 
 use super::{
     Change, Changes, Found, Turn,
@@ -17,8 +22,8 @@ struct RedisNames {
 }
 
 impl RedisNames {
-    /// If each version has only one Redis, it is the same one. Gives the results of the base its
-    /// new name.
+    /// Renames the Redis in the results of the base, if each version has exactly one Redis. The two
+    /// are then taken to be the same Redis, even if their names differ.
     fn follow_rename(&self, old_results: &mut [ComparedEvent]) {
         if let ([old_name], [new_name]) = (self.before.as_slice(), self.after.as_slice()) {
             for old in old_results.iter_mut().filter(|old| old.key.redis == *old_name) {
@@ -49,7 +54,8 @@ fn redis_names(results: &[ComparedEvent]) -> Vec<String> {
 }
 
 impl Changes {
-    /// Compares the events and findings of two verdicts. Guarantees are left out.
+    /// Compares the events and findings of two verdicts. `add_guarantees` compares their
+    /// guarantees.
     pub(crate) fn add_events(&mut self, system: &str, before: &Verdict, after: &Verdict) {
         let mut old_results = event_results(before);
         let new_results = event_results(after);
@@ -57,24 +63,25 @@ impl Changes {
             RedisNames { before: redis_names(&old_results), after: redis_names(&new_results) };
         names.follow_rename(&mut old_results);
 
-        let indices = self.add_findings(after);
-        self.mark_old_findings(&indices, before);
+        let finding_indices = self.add_findings(after);
+        self.mark_old_findings(&finding_indices, before);
         self.note_compose(system, [before, after]);
 
-        let mut unmatched: BTreeMap<&EventKey, &ComparedEvent> =
+        let mut unmatched_old: BTreeMap<&EventKey, &ComparedEvent> =
             old_results.iter().filter(|old| !old.inapplicable).map(|old| (&old.key, old)).collect();
         for new in new_results {
             if !new.inapplicable {
-                let old = unmatched.remove(&new.key);
+                let old = unmatched_old.remove(&new.key);
                 let turn = new.compare_with(old, names.has_new_error(&new, &old_results));
-                self.add_compared_event(system, old, new, turn, &indices);
+                self.add_compared_event(system, old, new, turn, &finding_indices);
                 continue;
             }
 
-            // A failover that can no longer be tested stays unmatched, and counts as worse below.
-            let failed_over = unmatched.get(&new.key).is_some_and(|old| old.fails_over());
-            if !failed_over {
-                unmatched.remove(&new.key);
+            // The event does not apply to the change. If it showed a working failover in the base,
+            // that result stays unmatched, and counts as worse below.
+            let base_failed_over = unmatched_old.get(&new.key).is_some_and(|old| old.fails_over());
+            if !base_failed_over {
+                unmatched_old.remove(&new.key);
                 self.remarks.push(format!(
                     "{} in {system}: {} was not tested: {}",
                     new.key.redis,
@@ -84,25 +91,28 @@ impl Changes {
             }
         }
 
-        for old in unmatched.into_values() {
+        for old in unmatched_old.into_values() {
             self.add_missing_event(system, old, &names);
         }
     }
 
-    /// Records one compared event. `indices` maps the findings of the new verdict to those of
-    /// `self`.
+    /// Records one compared event. `finding_indices` maps the index of a finding in the new verdict
+    /// to its index in `self.findings`.
     fn add_compared_event(
         &mut self,
         system: &str,
         old: Option<&ComparedEvent>,
         new: ComparedEvent,
         mut turn: Turn,
-        indices: &[usize],
+        finding_indices: &[usize],
     ) {
-        let mut findings: Vec<usize> = new.findings.iter().map(|index| indices[*index]).collect();
+        let mut findings: Vec<usize> =
+            new.findings.iter().map(|index| finding_indices[*index]).collect();
+
+        // A result that is bad but not worse would pass, although this Redis was never tested.
         if new.unstarted && Turn::BAD.contains(&turn) {
-            let not_tested = self.add_not_started_finding(system, &new, &findings);
-            findings.push(not_tested);
+            let not_started_index = self.add_not_started_finding(system, &new, &findings);
+            findings.push(not_started_index);
             turn = Turn::Unknown;
         }
 
@@ -138,6 +148,7 @@ impl Changes {
     pub(crate) fn add_upgrade(&mut self, system: &str, before: &Verdict, upgrade: &Verdict) {
         self.note_compose(system, [before, upgrade]);
 
+        // If the base does not run, an upgrade has no data to lose, and only gets a remark.
         let mut upgrade = upgrade.clone();
         for scenario in upgrade.scenarios.extract_if(.., |scenario| scenario.has_no_data_to_keep())
         {
@@ -149,8 +160,8 @@ impl Changes {
         }
 
         let old_results = event_results(before);
-        let indices = self.add_findings(&upgrade);
-        self.mark_old_findings(&indices, before);
+        let finding_indices = self.add_findings(&upgrade);
+        self.mark_old_findings(&finding_indices, before);
 
         let new_results = event_results(&upgrade);
         let base_findings = before.findings();
@@ -166,26 +177,27 @@ impl Changes {
                 ));
             }
 
+            // The base has no result for an upgrade, so choose one that agrees with the turn.
             let before = match turn {
                 Turn::Worse | Turn::Accepted => Found::Fate(Fate::Keeps),
                 _ => new.result,
             };
-            let findings = new.findings.iter().map(|index| indices[*index]).collect();
+            let findings = new.findings.iter().map(|index| finding_indices[*index]).collect();
             self.changes.push(new.clone().into_change(system, Some(before), turn, findings));
         }
     }
 
     /// Adds the finding that a Redis was not tested because it does not start, unless that finding
-    /// exists. Returns its index.
+    /// exists. Returns its index. `cause_indices` points to the findings that explain `result`.
     fn add_not_started_finding(
         &mut self,
         system: &str,
         result: &ComparedEvent,
-        causes: &[usize],
+        cause_indices: &[usize],
     ) -> usize {
-        let first_cause = causes.first().map(|index| &self.findings[*index]);
+        let first_cause = cause_indices.first().map(|index| &self.findings[*index]);
         let system = first_cause.map_or(system, |cause| cause.system.as_str()).to_owned();
-        let of_compose = first_cause.is_some_and(|cause| cause.of_compose);
+        let is_from_compose = first_cause.is_some_and(|cause| cause.of_compose);
 
         let text = "Redis does not start, so nothing shows what the change does to its data. \
                     Correct the error that stops it"
@@ -197,7 +209,10 @@ impl Changes {
             return index;
         }
 
-        self.findings.push(Reported { of_compose, ..Reported::new(finding, &system, None) });
+        self.findings.push(Reported {
+            of_compose: is_from_compose,
+            ..Reported::new(finding, &system, None)
+        });
         self.findings.len() - 1
     }
 }
@@ -210,7 +225,7 @@ fn upgrade_has_new_error(
 ) -> bool {
     let mut known_ids: Vec<&String> = Vec::new();
     for Reported { finding, .. } in base_findings {
-        // A finding of another Redis that is still there excuses nothing.
+        // A finding about another Redis, which the change still has, cannot explain this error.
         let is_about_other_redis = finding.subject != new.key.redis
             && new_results.iter().any(|other| other.key.redis == finding.subject);
         if !is_about_other_redis {

@@ -1,4 +1,9 @@
-//! The exit code of a comparison, and its reason.
+//! Decides the exit code of `gate`, and writes its reason.
+//!
+//! `gate` compares two versions of the manifests: the base and the change. Each [`Change`] holds
+//! the results of one event (a disruption, such as a deleted pod) or one guarantee (a Gherkin Rule)
+//! in both versions. Its [`Turn`] says whether the result got better or worse, and its subject is
+//! the Redis workload or the guarantee.
 
 use super::{Change, Changes, Found, Turn};
 use crate::verdicts::{Ending, Exit, finding::Severity, survival::Fate};
@@ -12,11 +17,11 @@ impl Changes {
     /// Lists the Redis workloads and guarantees that have one of these turns, each once. An
     /// untested Redis is followed by its first reason.
     fn subjects(&self, turns: &[Turn]) -> String {
-        let mut names: Vec<String> = Vec::new();
-        let mut texts: Vec<String> = Vec::new();
+        let mut seen_names: Vec<String> = Vec::new();
+        let mut entries: Vec<String> = Vec::new();
         for change in self.turned(turns) {
             let name = self.in_input_terms(&change.system, &change.subject);
-            if names.contains(&name) {
+            if seen_names.contains(&name) {
                 continue;
             }
 
@@ -24,16 +29,17 @@ impl Changes {
                 Some(reason) => format!(" ({})", self.in_input_terms(&change.system, reason)),
                 None => String::new(),
             };
-            texts.push(format!("{name}{reason}"));
-            names.push(name);
+            entries.push(format!("{name}{reason}"));
+            seen_names.push(name);
         }
-        texts.join(", ")
+        entries.join(", ")
     }
 
-    /// Why an event leaves the change undecided, in one line.
+    /// Returns, in one line, why a result leaves the change undecided. Returns `None` if the result
+    /// is decided, or if no reason is known.
     fn why_open<'c>(&'c self, change: &'c Change) -> Option<&'c str> {
         let mut findings = change.findings.iter().map(|index| &self.findings[*index].finding);
-        let untested = findings
+        let untested_text = findings
             .find(|finding| finding.severity == Severity::Untested)
             .map(|finding| finding.text.as_str());
         let reason = match (change.turn, change.before, change.after) {
@@ -41,12 +47,14 @@ impl Changes {
             (Turn::Gone, ..) => "its Rule is no longer tested",
             (Turn::Unknown, _, Some(Found::Fate(Fate::NeverStarts))) => "it does not start",
             (Turn::Unknown, _, Some(Found::Fate(Fate::NotTried))) => {
-                untested.or(change.why.last().map(String::as_str))?
+                untested_text.or(change.why.last().map(String::as_str))?
             }
             (Turn::Unknown, Some(Found::Fate(Fate::NotTried)), _) => "the base could not be tested",
-            (Turn::Unknown, _, Some(Found::Fate(_))) => untested?,
+            (Turn::Unknown, _, Some(Found::Fate(_))) => untested_text?,
             _ => return None,
         };
+
+        // The caller already writes "not tested" and the subject, so only the cause is needed.
         let line = reason.lines().next()?.trim_end_matches('.');
         Some(line.split_once(" was not tested: ").map_or(line, |(_, cause)| cause))
     }
@@ -59,36 +67,42 @@ impl Changes {
             return error.clone();
         }
 
-        let worse = self.subjects(&[Turn::Worse]);
-        let bad = self.subjects(&Turn::BAD);
+        let worse_subjects = self.subjects(&[Turn::Worse]);
+        let bad_subjects = self.subjects(&Turn::BAD);
+
+        // The undecided results come first, and then the manifests that have no results.
         let mut untested = self.undecided.clone();
-        let unknown = self.subjects(&Turn::OPEN);
-        if !unknown.is_empty() {
-            untested.insert(0, unknown);
+        let undecided_subjects = self.subjects(&Turn::OPEN);
+        if !undecided_subjects.is_empty() {
+            untested.insert(0, undecided_subjects);
         }
 
-        let (exit, reason) = if !worse.is_empty() {
-            (Exit::Violated, format!("worse than before: {worse}"))
-        } else if strict && !bad.is_empty() {
-            (Exit::Violated, format!("bad, and --strict lets nothing bad pass: {bad}"))
+        let (exit, reason) = if !worse_subjects.is_empty() {
+            (Exit::Violated, format!("worse than before: {worse_subjects}"))
+        } else if strict && !bad_subjects.is_empty() {
+            (Exit::Violated, format!("bad, and --strict lets nothing bad pass: {bad_subjects}"))
         } else if !untested.is_empty() {
             (Exit::Undecided, format!("not tested: {}", untested.join("; ")))
         } else {
-            (Exit::Conformant, self.reason_for_passing(&bad))
+            (Exit::Conformant, self.reason_for_passing(&bad_subjects))
         };
 
-        let edited = self.edited_rules();
-        if exit == Exit::Conformant && !edited.is_empty() {
+        let edited_rule_ids = self.edited_rules();
+        if exit == Exit::Conformant && !edited_rule_ids.is_empty() {
             return Ending {
                 exit,
-                reason: format!("{reason}; review the edited scenarios of {}", edited.join(", ")),
+                reason: format!(
+                    "{reason}; review the edited scenarios of {}",
+                    edited_rule_ids.join(", ")
+                ),
             };
         }
         Ending { exit, reason }
     }
 
-    /// Explains why the change passes. `bad` lists the bad results that did not get worse.
-    fn reason_for_passing(&self, bad: &str) -> String {
+    /// Explains why the change passes. `bad_subjects` lists the subjects whose results are bad, but
+    /// did not get worse.
+    fn reason_for_passing(&self, bad_subjects: &str) -> String {
         if self.changes.is_empty() && self.findings.is_empty() && !self.is_partial {
             return "nothing that Redis needs has changed".into();
         }
@@ -96,7 +110,7 @@ impl Changes {
             let accepted = self.subjects(&[Turn::Accepted]);
             return format!("nothing got worse but what was accepted: {accepted}");
         }
-        if bad.is_empty() {
+        if bad_subjects.is_empty() {
             return "nothing got worse".into();
         }
 
@@ -106,7 +120,7 @@ impl Changes {
             "the change did not cause it"
         };
         format!(
-            "nothing got worse; {bad} loses writes or fails, which passes because {why} \
+            "nothing got worse; {bad_subjects} loses writes or fails, which passes because {why} \
              (to fail on it, add --strict)"
         )
     }

@@ -1,4 +1,12 @@
 //! Compares guarantees scenario by scenario. The worst scenario decides for its guarantee.
+//!
+//! `gate` compares two versions of the manifests: the base (`before`, `old`) and the change
+//! (`after`, `new`). A guarantee is a Gherkin Rule, and its [`Standing`] is its status after a run.
+//! A [`Turn`] says whether a result got better or worse. A scenario is blocked if it failed by a
+//! fault that its guarantee is not about.
+//!
+//! A fault is bypassed if a scenario passed only because it ran without a crashing container, and
+//! no other scenario reports that crash. The guarantee then counts as violated.
 
 use super::{Change, Changes, Found, Turn};
 use crate::verdicts::{
@@ -7,32 +15,36 @@ use crate::verdicts::{
 };
 use std::collections::BTreeSet;
 
-/// The results of one system. A scenario has the same guarantee, feature and name in all of them.
+/// The runs of one system's guarantees. A scenario has the same guarantee, feature and name in all
+/// of these runs.
 pub(crate) struct GuaranteeRuns<'v> {
     pub(crate) before: &'v Verdict,
     pub(crate) after: &'v Verdict,
-    /// The scenarios that the change edits or removes, as the base has them, on the new manifests.
+    /// The results of running the base's form of each edited or removed scenario on the new
+    /// manifests.
     pub(crate) replaced: &'v Verdict,
-    /// A new scenario that fails makes the change fail.
+    /// Whether a failure counts as worse even if the base does not have its guarantee.
     pub(crate) new_must_hold: bool,
 }
 
-/// How one scenario turned out on the new manifests.
+/// The result of one scenario on the new manifests, and how it compares with the base.
 struct Judged<'v> {
     turn: Turn,
     result: &'v ScenarioResult,
+    /// The scenario is the base's form of one that the change edits or removes.
     is_replaced: bool,
 }
 
 impl Judged<'_> {
-    /// Sorts the worst scenario first. Within one turn, one that did not pass comes first, and then
-    /// one that was not blocked.
+    /// Returns a key that sorts the worst scenario first. Among scenarios with the same turn, those
+    /// that did not pass come first, and among these the ones that were not blocked.
     fn rank(&self) -> (Turn, bool, bool) {
         (self.turn, self.result.outcome == Outcome::Passed, self.result.is_blocked())
     }
 }
 
 impl Change {
+    /// Whether this result belongs to a guarantee, and not to an event such as a deleted pod.
     pub(crate) fn is_of_guarantee(&self) -> bool {
         matches!(self.after.or(self.before), Some(Found::Standing(_)))
     }
@@ -44,25 +56,38 @@ impl Change {
 }
 
 impl Changes {
+    /// Adds one result for each guarantee that any of the runs has.
     pub(crate) fn add_guarantees(&mut self, system: &str, runs: &GuaranteeRuns<'_>) {
-        let mut ids = BTreeSet::new();
+        let mut seen_ids = BTreeSet::new();
         for result in [runs.after, runs.before, runs.replaced]
             .into_iter()
             .flat_map(|verdict| &verdict.scenarios)
         {
-            if result.survival.is_none() && ids.insert(&result.guarantee) {
+            // `add_events` compares the scenarios that test an event.
+            let tests_event = result.survival.is_some();
+            if !tests_event && seen_ids.insert(&result.guarantee) {
                 self.add_guarantee(system, result, runs);
             }
         }
     }
 
-    /// Adds the guarantee of which `first` is a scenario.
-    fn add_guarantee(&mut self, system: &str, first: &ScenarioResult, runs: &GuaranteeRuns<'_>) {
-        let id = first.guarantee.as_str();
+    /// Adds the result of the guarantee that `first_scenario` belongs to.
+    fn add_guarantee(
+        &mut self,
+        system: &str,
+        first_scenario: &ScenarioResult,
+        runs: &GuaranteeRuns<'_>,
+    ) {
+        let id = first_scenario.guarantee.as_str();
         let before = standing(runs.before, id).map(Found::Standing);
         let after = standing(runs.after, id).map(Found::Standing);
-        let mut change =
-            Change { before, after, ..Change::for_removed_rule(system, id, &first.promise) };
+
+        // The guarantee counts as removed, unless a scenario gives it another turn below.
+        let mut change = Change {
+            before,
+            after,
+            ..Change::for_removed_rule(system, id, &first_scenario.promise)
+        };
 
         let worst = runs.judge(id).into_iter().min_by_key(Judged::rank);
         if let Some(worst) = worst
@@ -72,11 +97,11 @@ impl Changes {
         }
         self.changes.push(change);
 
-        let limits = runs.new_qualifiers(id);
-        if !limits.is_empty() {
+        let new_caveats = runs.new_qualifiers(id);
+        if !new_caveats.is_empty() {
             self.leave_out(format!(
                 "{id} in {system} proved less after the change: {}",
-                Vec::from_iter(limits).join("; ")
+                Vec::from_iter(new_caveats).join("; ")
             ));
         }
     }
@@ -91,7 +116,7 @@ impl Changes {
         }
 
         let is_blocked = result.is_blocked()
-            || after.bypassed_fault().is_some_and(|(other, _)| std::ptr::eq(other, result));
+            || after.bypassed_fault().is_some_and(|(bypassing, _)| std::ptr::eq(bypassing, result));
         if is_blocked {
             let blocker = Finding::blocker(result.first_line(), change.place.clone());
             let index = self.add_finding(Reported::new(blocker, &change.system, None));
@@ -99,13 +124,17 @@ impl Changes {
         }
 
         if is_blocked || result.outcome != Outcome::Passed {
-            let whose = if worst.is_replaced { "with the scenario of the base: " } else { "" };
-            let blocked = if is_blocked { BLOCKED } else { "" };
-            let place = match change.place.as_ref().map(ToString::to_string) {
+            let base_prefix =
+                if worst.is_replaced { "with the scenario of the base: " } else { "" };
+            let blocked_prefix = if is_blocked { BLOCKED } else { "" };
+            let place_suffix = match change.place.as_ref().map(ToString::to_string) {
                 Some(place) if !result.first_line().contains(&place) => format!(" ({place})"),
                 _ => String::new(),
             };
-            change.why.push(format!("{whose}{blocked}{}{place}", result.first_line()));
+            change.why.push(format!(
+                "{base_prefix}{blocked_prefix}{}{place_suffix}",
+                result.first_line()
+            ));
         }
     }
 }
@@ -115,12 +144,12 @@ impl<'v> GuaranteeRuns<'v> {
     fn judge(&self, id: &str) -> Vec<Judged<'v>> {
         let mut judged = Vec::new();
 
-        let mut unmatched: Vec<&ScenarioResult> = scenarios(self.before, id);
-        unmatched.retain(|old| counterpart(self.after, old).is_none());
+        let mut unmatched_old: Vec<&ScenarioResult> = scenarios(self.before, id);
+        unmatched_old.retain(|old| counterpart(self.after, old).is_none());
         for result in scenarios(self.after, id) {
             let turn = match counterpart(self.before, result) {
                 Some(old) => turn_of_scenario(old, result),
-                None => self.turn_of_new(result, &mut unmatched),
+                None => self.turn_of_new(result, &mut unmatched_old),
             };
             judged.push(Judged { turn, result, is_replaced: false });
         }
@@ -152,10 +181,10 @@ impl<'v> GuaranteeRuns<'v> {
         if old.outcome == Outcome::Passed || fails_earlier(old, result) {
             Some(turn_of_scenario(old, result))
         } else if fails_alike(old, result) && old.first_line() != result.first_line() {
-            // The manifests fail it in another way, which the edit may hide.
+            // The same step now fails with another message, and the edit may hide that failure.
             Some(Turn::Unknown)
         } else {
-            // It did not hold in the base, which may be why it is replaced.
+            // The scenario did not hold in the base either, which may be why it is replaced.
             None
         }
     }
@@ -165,7 +194,7 @@ impl<'v> GuaranteeRuns<'v> {
     fn new_qualifiers(&self, id: &str) -> BTreeSet<String> {
         let mut summaries = BTreeSet::new();
         for new in scenarios(self.after, id) {
-            // The caveats of a second attempt come from the machine.
+            // If a scenario had to run twice, its caveats are due to the machine, not the change.
             if new.outcome != Outcome::Passed || new.retried.is_some() {
                 continue;
             }
@@ -174,13 +203,13 @@ impl<'v> GuaranteeRuns<'v> {
                 continue;
             }
 
-            let known: Vec<String> = old
+            let old_summaries: Vec<String> = old
                 .qualifiers
                 .iter()
                 .map(|qualifier| mask_numbered_words(&qualifier.summary()))
                 .collect();
             for summary in new.qualifiers.iter().map(Qualifier::summary) {
-                if !known.contains(&mask_numbered_words(&summary)) {
+                if !old_summaries.contains(&mask_numbered_words(&summary)) {
                     summaries.insert(summary);
                 }
             }
@@ -188,31 +217,35 @@ impl<'v> GuaranteeRuns<'v> {
         summaries
     }
 
-    /// Judges a scenario that the base does not have. If one of the `unmatched` scenarios of the
-    /// base ended in the same way, the new one counts as its edited form.
-    fn turn_of_new(&self, new: &ScenarioResult, unmatched: &mut Vec<&ScenarioResult>) -> Turn {
+    /// Judges a scenario that the base does not have. `unmatched_old` holds the scenarios that only
+    /// the base has. If one of them ended in the same way, the new scenario counts as its edited
+    /// form, and the old one is taken off the list.
+    fn turn_of_new(&self, new: &ScenarioResult, unmatched_old: &mut Vec<&ScenarioResult>) -> Turn {
         let id = &new.guarantee;
-        let before = standing(self.before, id);
+        let base_standing = standing(self.before, id);
         let has_failed = new.outcome.standing() == Standing::Violated;
         let ends_alike = |old: &&ScenarioResult| fails_alike(old, new) || has_same_gap(old, new);
-        if let Some(index) = unmatched.iter().position(ends_alike) {
-            unmatched.swap_remove(index);
+        if let Some(index) = unmatched_old.iter().position(ends_alike) {
+            unmatched_old.swap_remove(index);
             return if has_failed { Turn::AsBad } else { Turn::Same };
         }
+
         match new.outcome {
             Outcome::Failed { .. } => self.turn_of_new_failure(id),
             Outcome::Skipped { .. } | Outcome::Broken { .. } => Turn::Unknown,
-            _ if before.is_none() => Turn::New,
+            _ if base_standing.is_none() => Turn::New,
             Outcome::Unsupported { .. }
-                if unmatched.iter().any(|old| old.outcome == Outcome::Passed) =>
+                if unmatched_old.iter().any(|old| old.outcome == Outcome::Passed) =>
             {
                 Turn::Unknown
             }
-            _ if standing(self.after, id) < before => Turn::Better,
+            // Standings sort with the best first.
+            _ if standing(self.after, id) < base_standing => Turn::Better,
             _ => Turn::Same,
         }
     }
 
+    /// Judges a failure that has no counterpart in the base.
     fn turn_of_new_failure(&self, id: &str) -> Turn {
         if self.new_must_hold || standing(self.before, id).is_some() {
             Turn::Worse
@@ -224,10 +257,11 @@ impl<'v> GuaranteeRuns<'v> {
 
 /// Compares the results of one scenario on both versions of the manifests.
 fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
-    let was_hidden = old.is_blocked() && new.outcome.standing() == Standing::NotProven;
+    // The base was blocked, so it could not show that the scenario proves nothing here.
+    let base_hid_missing_proof = old.is_blocked() && new.outcome.standing() == Standing::NotProven;
     if fails_earlier(old, new) {
         Turn::Worse
-    } else if was_hidden || has_same_gap(old, new) {
+    } else if base_hid_missing_proof || has_same_gap(old, new) {
         Turn::Same
     } else {
         Turn::between(
@@ -237,7 +271,7 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
     }
 }
 
-/// Whether both fail at the same step, whatever its numbers are.
+/// Whether both scenarios fail at the same step, ignoring the numbers in the step's text.
 fn fails_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     match (&old.outcome, &new.outcome) {
         (Outcome::Failed { step: old, .. }, Outcome::Failed { step: new, .. }) => {
@@ -247,13 +281,13 @@ fn fails_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     }
 }
 
-/// Whether a step fails that held before.
+/// Whether `new` fails at a step that `old` got past.
 fn fails_earlier(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     new.outcome.standing() == Standing::Violated && new.steps.len() < old.steps.len()
 }
 
-/// Whether both are untested for one reason. A second attempt shows that the reason is in the
-/// machine, and will not last.
+/// Whether both scenarios are untested for the same reason. This is not the case if `new` ran
+/// twice: a second attempt shows that the reason lies in the machine, and will not last.
 fn has_same_gap(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     match (&old.outcome, &new.outcome) {
         (Outcome::Unsupported { .. }, Outcome::Unsupported { .. }) => true,

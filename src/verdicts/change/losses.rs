@@ -1,24 +1,29 @@
-//! Records findings about things that applying a change takes away. They come from comparing the
-//! files, so they have no result in the base.
+//! Records the findings about things that applying a change takes away, such as a route to Redis.
+//!
+//! `gate` compares two versions of the manifests: the base and the change. It predicts these losses
+//! by comparing the files, and not by running them, so they have no result in the base.
 
 use super::{Change, Changes, Found, Turn};
 use crate::verdicts::{Reported, finding::Severity, survival::Fate};
 
-/// Shown where other results name their event.
+/// Stands in the `what` field of a predicted loss, where other results name their event, such as
+/// `pod deleted`.
 const APPLYING: &str = "applying the change";
 
 impl Change {
+    /// Whether this result was added for a predicted loss, and does not come from a run.
     pub(crate) fn is_loss(&self) -> bool {
         self.what == APPLYING
     }
 }
 
 impl Changes {
-    /// Adds such a finding. Unless it is accepted, an error fails the change and an untested
-    /// finding leaves it undecided.
+    /// Adds the finding for a predicted loss. Unless the user has accepted the finding, an error
+    /// fails the change, and the severity `Untested` leaves it undecided. A warning gets no result
+    /// of its own.
     pub(crate) fn add_loss(&mut self, mut reported: Reported) {
-        let Reported { finding, system, of_compose, .. } = &mut reported;
-        if *of_compose {
+        let Reported { finding, system, of_compose: is_from_compose, .. } = &mut reported;
+        if *is_from_compose {
             self.of_compose.insert(system.clone());
         }
 
@@ -33,6 +38,7 @@ impl Changes {
         }
 
         if let Some(turn) = turn {
+            let finding_index = self.findings.len();
             self.changes.push(Change {
                 system: system.clone(),
                 subject: finding.subject.clone(),
@@ -42,7 +48,7 @@ impl Changes {
                 turn,
                 why: vec![finding.text.clone()],
                 place: finding.place.clone(),
-                findings: vec![self.findings.len()],
+                findings: vec![finding_index],
             });
         }
         self.findings.push(reported);

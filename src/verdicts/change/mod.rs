@@ -1,7 +1,9 @@
 //! Compares the verdicts on two versions of the manifests: the base and the change.
 //!
-//! `gate` collects one [`Change`] for each event and each guarantee. Its [`Turn`] says whether the
-//! result got better or worse, and the turns together decide the exit code.
+//! `gate` collects one [`Change`] for each event and each guarantee. An event is a disruption, such
+//! as a deleted pod, and a guarantee is a Gherkin Rule. The [`Turn`] of a [`Change`] says whether
+//! the result got better or worse, and the turns together decide the exit code. A finding is a
+//! problem of the manifests that explains a result.
 
 mod accept;
 mod coverage;
@@ -64,39 +66,40 @@ impl Found {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Turn {
-    /// It was better before.
+    /// The result was better in the base.
     Worse,
     /// The two versions could not be compared.
     Unknown,
-    /// It is no longer in the manifests.
+    /// The change no longer has this Redis or guarantee.
     Gone,
-    /// It was not there before, and it is bad.
+    /// The base has no such result, and the new result is bad.
     NewAndBad,
-    /// It was as bad before.
+    /// The result is bad, and was as bad in the base.
     AsBad,
-    /// It is better than before.
+    /// The result is better than in the base.
     Better,
-    /// It was not there before, and it is good.
+    /// The base has no such result, and the new result is good.
     New,
-    /// It is as good as before.
+    /// The result is as good as in the base.
     Same,
-    /// It would fail, and the user has accepted its findings.
+    /// The result would fail, but the user has accepted its findings.
     Accepted,
 }
 
 impl Turn {
-    /// Bad, but not made worse by the change.
+    /// The turns of results that are bad, but that the change did not make worse.
     const BAD: [Self; 2] = [Self::AsBad, Self::NewAndBad];
-    /// The effect on the data is unknown.
+    /// The turns of results that leave the effect on the data unknown.
     const OPEN: [Self; 2] = [Self::Unknown, Self::Gone];
 
-    /// Whether it fails the change. With `strict`, every bad result does, even an old one.
+    /// Whether this turn fails the change. With `strict`, every bad result does, even one that the
+    /// base has too.
     #[must_use]
     pub fn fails(self, strict: bool) -> bool {
         self == Self::Worse || (strict && Self::BAD.contains(&self))
     }
 
-    /// Whether it leaves the change undecided.
+    /// Whether this turn leaves the change undecided.
     #[must_use]
     pub fn is_open(self) -> bool {
         Self::OPEN.contains(&self)
@@ -112,6 +115,7 @@ impl Turn {
                 Some(_) => Self::New,
             };
         };
+
         match (before.rank(), after.rank()) {
             // A guarantee that this machine cannot test says nothing about the change.
             (None, None) if before == after && after == Found::Standing(Standing::NotProven) => {
@@ -120,8 +124,8 @@ impl Turn {
             (_, None) => Self::Unknown,
             (None, Some(_)) if after.is_bad() => Self::Unknown,
             (None, Some(_)) => Self::Better,
-            (Some(before), Some(now)) if now > before => Self::Worse,
-            (Some(before), Some(now)) if now < before => Self::Better,
+            (Some(old_rank), Some(new_rank)) if new_rank > old_rank => Self::Worse,
+            (Some(old_rank), Some(new_rank)) if new_rank < old_rank => Self::Better,
             _ if after.is_bad() => Self::AsBad,
             _ => Self::Same,
         }
@@ -133,9 +137,9 @@ impl Turn {
 pub struct Change {
     /// The manifests or the system, as the user named them.
     pub system: String,
-    /// `Deployment shop/redis`, or the guarantee's id.
+    /// The Redis workload, such as `Deployment shop/redis`, or the guarantee's id.
     pub subject: String,
-    /// `pod deleted`, or the guarantee in a sentence.
+    /// The event, such as `pod deleted`, or the guarantee in a sentence.
     pub what: String,
     /// The result in the base. `None` if the base does not have it.
     pub before: Option<Found>,
@@ -146,7 +150,7 @@ pub struct Change {
     /// The reasons for the result, with the lines of the manifests.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub why: Vec<String>,
-    /// The first of those lines.
+    /// The first line of the manifests that the reasons point to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
     /// Indices into [`Changes::findings`].
@@ -155,7 +159,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// Whether it is worse even without its findings.
+    /// Whether the two results alone show a regression, without regard to the findings.
     pub(crate) fn fate_got_worse(&self) -> bool {
         Turn::between(self.before, self.after) == Turn::Worse
     }
@@ -169,13 +173,14 @@ pub struct Changes {
     pub(crate) changed: Vec<String>,
     /// The Rules that the change adds, edits or removes.
     pub(crate) rules: Vec<RuleEdit>,
-    /// A remark or a warning names something that was not tested.
+    /// Something was not tested, and only a remark or a warning says so.
     pub(crate) is_partial: bool,
     /// The compared events and guarantees, in the order of the run.
     pub changes: Vec<Change>,
     /// Notes for the reader, one sentence each.
     pub remarks: Vec<String>,
-    /// Manifests that could not be read or tested, with the reason; each is undecided.
+    /// Manifests that could not be read or tested, with the reason. Any entry leaves the change
+    /// undecided.
     pub undecided: Vec<String>,
     /// The findings of the changed manifests.
     pub findings: Vec<Reported>,
@@ -185,6 +190,7 @@ pub struct Changes {
     pub of_compose: BTreeSet<String>,
     /// The indices of the findings that the base has too.
     pub(crate) old: BTreeSet<usize>,
+    /// The tests that had not run when the gate ended early.
     pub(crate) not_run: Vec<NotRun>,
     /// For each deployment that ran, the other deployments that share its results.
     pub(crate) shared: BTreeMap<String, Vec<String>>,
@@ -238,7 +244,8 @@ impl Changes {
         self.findings.len() - 1
     }
 
-    /// Whether another fault keeps the guarantee from being tried in the changed manifests.
+    /// Whether a fault that the guarantee is not about keeps it from being tried in the changed
+    /// manifests.
     pub(crate) fn is_blocked(&self, change: &Change) -> bool {
         change
             .findings
@@ -247,7 +254,7 @@ impl Changes {
     }
 }
 
-/// `keeps all writes`, `violated`.
+/// Writes the result as reports show it, such as `keeps all writes` or `VIOLATED`.
 impl fmt::Display for Found {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -1,4 +1,7 @@
-//! Tracks the findings that the base has too. Human-readable reports only count these.
+//! Tracks the old findings: the problems that the manifests already had before the change.
+//!
+//! `gate` compares the change with the base, which is the earlier version of the manifests. Reports
+//! for humans show the new findings, and only give the number of most old ones.
 
 use super::{Changes, Turn};
 use crate::verdicts::{
@@ -10,43 +13,48 @@ use crate::verdicts::{
 use std::collections::BTreeSet;
 
 impl Changes {
-    /// Notes which of these findings the base has, at least as severely.
-    pub(super) fn mark_old_findings(&mut self, indices: &[usize], before: &Verdict) {
-        let base_findings = before.findings();
+    /// Marks each finding at `indices` as old if the base has it too, with at least the same
+    /// severity.
+    pub(super) fn mark_old_findings(&mut self, indices: &[usize], base: &Verdict) {
+        let base_findings = base.findings();
         for index in indices {
             let new = &self.findings[*index].finding;
-            let is_in_base = base_findings.iter().any(|old| repeats(new, &old.finding, before));
+            let is_in_base = base_findings.iter().any(|old| repeats(new, &old.finding, base));
 
-            // An upgrade loses what each new pod of both versions loses.
-            let is_as_at_a_restart = new.id == OLD_DATA_NOT_PERSISTENT
+            // This finding says that the restart which applies the change loses the data. That is
+            // nothing new if both versions lose the data whenever the pod is replaced.
+            let is_usual_restart_loss = new.id == OLD_DATA_NOT_PERSISTENT
                 && self.turned(&[Turn::Better]).all(|change| change.subject != new.subject)
                 && base_findings.iter().any(|old| old.finding.subject == new.subject);
 
-            if is_in_base || is_as_at_a_restart {
+            if is_in_base || is_usual_restart_loss {
                 self.old.insert(*index);
             }
         }
     }
 
+    /// Whether the base also has the finding with this index.
     pub(crate) fn is_old(&self, index: usize) -> bool {
         self.old.contains(&index)
     }
 
-    /// The indices of the findings that are new, or that explain a result which fails, is open or
-    /// is accepted.
+    /// Returns the indices of the findings that a report shows: those that are new or accepted, and
+    /// those that explain a failing, undecided or accepted result. With `strict`, every bad result
+    /// fails.
     pub(crate) fn findings_to_show(&self, strict: bool) -> Vec<usize> {
-        let mut deciding: BTreeSet<usize> = BTreeSet::new();
+        let mut of_deciding_results: BTreeSet<usize> = BTreeSet::new();
         for change in &self.changes {
             if change.turn.fails(strict) || change.turn.is_open() || change.turn == Turn::Accepted {
-                deciding.extend(&change.findings);
+                of_deciding_results.extend(&change.findings);
             }
         }
 
         let mut shown = Vec::new();
         for (index, reported) in self.findings.iter().enumerate() {
             let finding = &reported.finding;
+            // A warning that is only predicted does not explain a result.
             let is_cause = finding.basis == Basis::Observed || finding.severity > Severity::Warning;
-            let explains_result = is_cause && deciding.contains(&index);
+            let explains_result = is_cause && of_deciding_results.contains(&index);
             if !self.is_old(index) || finding.accepted.is_some() || explains_result {
                 shown.push(index);
             }
@@ -62,6 +70,6 @@ fn repeats(new: &Finding, old: &Finding, base: &Verdict) -> bool {
     }
 
     // All scenarios of a guarantee give their findings its id, so only the text tells them apart.
-    let is_of_scenario = base.scenarios.iter().any(|scenario| scenario.guarantee == new.id);
-    !is_of_scenario || mask_numbered_words(&old.text) == mask_numbered_words(&new.text)
+    let is_from_scenario = base.scenarios.iter().any(|scenario| scenario.guarantee == new.id);
+    !is_from_scenario || mask_numbered_words(&old.text) == mask_numbered_words(&new.text)
 }

@@ -1,4 +1,8 @@
-//! A difference that a race can cause counts only if it repeats.
+//! Finds the regressions that a race may have caused. Such a regression counts only if it repeats.
+//!
+//! `gate` compares two versions of the manifests. Each [`Change`] holds both results of one event
+//! (a disruption, such as a deleted pod) or one guarantee (a Gherkin Rule). A regression is a
+//! result with the turn `Worse`. Its subject is the Redis workload or the guarantee.
 
 use super::{Change, Changes, Found, Turn};
 use crate::{
@@ -8,31 +12,33 @@ use crate::{
 use std::collections::BTreeSet;
 
 impl Changes {
-    /// Returns the indices of a system's regressions that timing may have caused. `is_single` says
-    /// whether a subject has only one pod.
+    /// Returns the indices of a system's regressions that timing may have caused. `has_single_pod`
+    /// says whether a subject has only one pod.
     pub(crate) fn possible_races(
         &self,
         system: &str,
-        is_single: impl Fn(&str) -> bool,
+        has_single_pod: impl Fn(&str) -> bool,
     ) -> Vec<usize> {
         let mut indices = Vec::new();
         for (index, change) in self.changes.iter().enumerate() {
             let is_regression = change.system == system && change.turn == Turn::Worse;
-            if is_regression && self.may_be_race(change, &is_single) {
+            if is_regression && self.may_be_race(change, &has_single_pod) {
                 indices.push(index);
             }
         }
         indices
     }
 
-    fn may_be_race(&self, change: &Change, is_single: &impl Fn(&str) -> bool) -> bool {
+    fn may_be_race(&self, change: &Change, has_single_pod: &impl Fn(&str) -> bool) -> bool {
         let was_tried = !matches!(change.after, None | Some(Found::Fate(Fate::NotTried)));
         if !was_tried || self.is_blocked(change) {
             return false;
         }
 
-        // These events are too costly to repeat, and the comparison allows for their races.
-        if Event::from_words(&change.what).is_some_and(Event::is_on_request) {
+        // The events that run only on request are too costly to repeat, and their comparison
+        // already allows for races.
+        let event = Event::from_words(&change.what);
+        if event.is_some_and(Event::is_on_request) {
             return false;
         }
 
@@ -40,21 +46,22 @@ impl Changes {
             .findings
             .iter()
             .any(|index| self.findings[*index].finding.id == rule_ids::PODS_OVERLAP);
-        pods_overlap || !is_single(&change.subject)
+        pods_overlap || !has_single_pod(&change.subject)
     }
 
-    /// Returns the turn of the same guarantee or event in this comparison, or the worst one if it
-    /// ran several times. `None` if it did not run.
+    /// Returns the turn that this comparison has for the guarantee or event of `change`, which
+    /// comes from another comparison. Of several runs, the worst turn counts. Returns `None` if
+    /// there was no run.
     pub(crate) fn turn_of(&self, change: &Change) -> Option<Turn> {
-        let same = self
+        let same_test_results = self
             .changes
             .iter()
             .filter(|other| other.subject == change.subject && other.what == change.what);
-        same.map(|other| other.turn).min()
+        same_test_results.map(|other| other.turn).min()
     }
 
-    /// Names the possible races with these indices, which stay worse because another regression has
-    /// decided the exit code.
+    /// Adds a remark that names the possible races at `indices`. They were not repeated and stay
+    /// regressions, because another regression has already decided the exit code.
     pub(crate) fn add_unrepeated(&mut self, indices: impl Iterator<Item = usize>) {
         let changes = indices.map(|index| &self.changes[index]);
         let names: BTreeSet<String> = changes
@@ -68,10 +75,11 @@ impl Changes {
         }
     }
 
-    /// Withdraws the result with this index, unless it is worse in a new run of both versions too.
-    pub(crate) fn confirm(&mut self, index: usize, again: &Self) {
+    /// Withdraws the regression at `index`, unless `repeated` has it too. `repeated` compares a new
+    /// run of both versions.
+    pub(crate) fn confirm(&mut self, index: usize, repeated: &Self) {
         let change = &self.changes[index];
-        let (turn, why) = match again.turn_of(change) {
+        let (turn, explanation) = match repeated.turn_of(change) {
             Some(Turn::Worse) => return,
             None | Some(Turn::Unknown | Turn::Gone) => {
                 (Turn::Unknown, "could not be repeated; run gate again")
@@ -82,10 +90,12 @@ impl Changes {
             ),
         };
 
-        let Change { system, subject, what, .. } = change;
+        let Change { system, subject, what: event_or_guarantee, .. } = change;
         self.remarks.push(self.in_input_terms(
             system,
-            &format!("{subject} in {system}: {what} was worse in one run and {why}"),
+            &format!(
+                "{subject} in {system}: {event_or_guarantee} was worse in one run and {explanation}"
+            ),
         ));
         self.changes[index].turn = turn;
     }
