@@ -1,5 +1,9 @@
 //! The measurements of the events that take Redis to a limit: `power-cut`, `memory-full`,
 //! `disk-full` and `restart-at-capacity`.
+//!
+//! An event is a kind of failure that a run injects. It records these numbers, and
+//! `check::capacity` judges them. If the full data set is too large for the test, the run loads
+//! only a *sample* and scales the measurements up.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,20 +20,21 @@ pub struct Capacity {
     pub memory_limit_bytes: Option<u64>,
     /// The memory that the data set took in Redis.
     pub data_bytes: u64,
-    /// The size of the full data set, if only a sample of it fitted the budget. Peaks and CPU times
-    /// are scaled to this size.
+    /// The size of the full data set, if the run could load only a sample of it. Peaks and CPU
+    /// times are scaled to this size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub predicted_for_bytes: Option<u64>,
     /// How Redis behaved when its memory or its volume was full.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when_full: Option<WhenFull>,
-    /// The error that clients got then.
+    /// The error that clients got while the memory or the volume was full.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reply: Option<String>,
     /// Reason and exit code, if the container ended: `OOMKilled`, 137.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit: Option<(String, i32)>,
-    /// The most memory that Redis reported for itself and its saving child.
+    /// The most memory that Redis reported for itself and for the child process that saves its
+    /// data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peak_memory_bytes: Option<u64>,
     /// Keys that were overwritten during the save.
@@ -38,7 +43,7 @@ pub struct Capacity {
     /// A save or a rewrite failed before the volume was made full.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub save_failed: bool,
-    /// The size of the claim.
+    /// The size of the `PersistentVolumeClaim`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claim_bytes: Option<u64>,
     /// The most space that the data set and its rewrite took; `None` if they did not fit.
@@ -47,7 +52,7 @@ pub struct Capacity {
     /// The CPU time of a snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub save_cpu_ms: Option<u64>,
-    /// The grace period that the final snapshot has.
+    /// The termination grace period, within which the snapshot at shutdown must finish.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grace_ms: Option<u64>,
     /// The CPU time of loading the data set.
@@ -124,9 +129,10 @@ impl Capacity {
     }
 }
 
-/// Returns `value × to / from`, saturating at `u64::MAX`. A `from` of 0 counts as 1.
-pub(super) fn scale(value: u64, to: u64, from: u64) -> u64 {
-    let scaled = u128::from(value) * u128::from(to) / u128::from(from.max(1));
+/// Returns `value × numerator / denominator`, saturating at `u64::MAX`. A denominator of 0 counts
+/// as 1.
+pub(super) fn scale(value: u64, numerator: u64, denominator: u64) -> u64 {
+    let scaled = u128::from(value) * u128::from(numerator) / u128::from(denominator.max(1));
     u64::try_from(scaled).unwrap_or(u64::MAX)
 }
 

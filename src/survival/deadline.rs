@@ -2,7 +2,10 @@
 //!
 //! There is no fixed timeout. Each problem gets a deadline that follows from the probes and the
 //! Redis settings, and that moves whenever the deployment makes progress. A deadline of 0 means
-//! that waiting does not help.
+//! that waiting does not help. Points in time are milliseconds since the run began.
+//!
+//! A *member* is one Redis or Sentinel container, and a *view* is the result of polling all members
+//! once. The *target* is the environment that runs the pods, such as a Kubernetes cluster.
 
 use super::{
     topology::election_ms,
@@ -38,7 +41,8 @@ const DO_NOT_WAIT: u64 = 0;
 /// The delays that the manifests and the target impose, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Timeouts {
-    /// The delay that the target may add to any step: scheduling, DNS caches, busy cores.
+    /// The margin for delays that the target may add at any point: scheduling, DNS caches, busy
+    /// cores.
     pub(super) slack: u64,
     /// Delays and periods of one pod's startup and readiness probes.
     pub(super) probes: u64,
@@ -48,7 +52,8 @@ pub(super) struct Timeouts {
     pub(super) detection: u64,
     /// `repl-timeout`.
     pub(super) replication: u64,
-    /// `operator-failover` of the config file, if an operator runs this Redis.
+    /// How long an operator may take to replace a master: `operator-failover` in this tool's config
+    /// file. `None` if no operator runs this Redis.
     pub(super) operator: Option<u64>,
 }
 
@@ -60,7 +65,7 @@ impl Timeouts {
 
     /// Returns how long the name of a pod that has come up may still fail to resolve.
     pub(super) fn dns(&self) -> u64 {
-        // Only a target with that much slack has a DNS cache.
+        // The margin includes the time of a DNS cache, so a target with a smaller margin has none.
         if self.slack >= DNS_CACHE_MS { DNS_CACHE_MS } else { UNCACHED_DNS_MS }
     }
 
@@ -79,15 +84,17 @@ impl Timeouts {
         usual_ms.max(self.operator.unwrap_or(0))
     }
 
+    /// Returns the time from the loss of a master until Sentinels or cluster nodes have replaced
+    /// it.
     fn election_without_operator(&self, view: &HealthView) -> u64 {
-        let election = match view.pending_election() {
+        let takeover_ms = match view.pending_election() {
             Some(monitor) => {
                 election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, MAX_ELECTIONS)
             }
             None if view.topology() == RedisTopology::Cluster => 2 * self.detection,
             None => self.detection,
         };
-        self.slack + election
+        self.slack + takeover_ms
     }
 
     /// Returns how long running servers may take to solve this problem by themselves.
@@ -136,7 +143,8 @@ impl MemberKey {
     }
 }
 
-/// A stage of startup that a member has been seen in.
+/// A stage of startup that a member has been seen in: it exists, it answers, or it is ready too.
+/// Reaching a new stage counts as progress.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct StartupMilestone {
     member: MemberKey,
@@ -158,8 +166,8 @@ pub(super) struct WaitProgress {
     milestones: BTreeSet<StartupMilestone>,
     /// When a member last reached a new milestone.
     pub(super) advanced_ms: u64,
-    /// The restarts of each container when another one last came up. Earlier crashes are excused,
-    /// because the container may have needed the other one.
+    /// The restart count of each container at the time when another container last came up. Those
+    /// restarts do not count as a crash loop, because the container may have needed the other one.
     excused_restarts: BTreeMap<MemberKey, u64>,
     /// When a member that answers last reached a new milestone.
     came_up_ms: Option<u64>,
@@ -167,11 +175,12 @@ pub(super) struct WaitProgress {
     dns_ms: u64,
     /// How many restarts beyond `excused_restarts` do not yet prove a crash loop.
     tolerated_restarts: u64,
+    /// The process and role of each Redis at the last poll.
     roles: Vec<RoleFingerprint>,
     role_changes: usize,
     /// When a process or a role last changed.
     pub(super) changed_ms: u64,
-    /// The pods of the replicas whose login the master has refused since `changed_ms`.
+    /// The pods of the replicas whose login the master has refused since the last change of roles.
     pub(super) refused_replicas: BTreeSet<String>,
     /// When the replicas' logs were last searched for refused logins.
     pub(super) logs_read_ms: u64,
@@ -197,7 +206,8 @@ impl WaitProgress {
         progress
     }
 
-    /// Makes the wait last exactly `limit`, unless a container cannot start.
+    /// Replaces the deadlines of all problems by a scenario's time limit, if there is one. The wait
+    /// still ends early if a container cannot start.
     pub(super) fn within(self, limit: Option<Duration>) -> Self {
         let length_ms = limit.map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
         let limit_ms = length_ms.map(|length_ms| self.advanced_ms.saturating_add(length_ms));
@@ -231,6 +241,7 @@ impl WaitProgress {
         }
     }
 
+    /// Notes the restarts that `view` shows, so that they do not count as a crash loop.
     fn excuse_restarts(&mut self, view: &HealthView) {
         self.excused_restarts =
             view.members.iter().map(|member| (MemberKey::new(member), member.restarts)).collect();
@@ -282,8 +293,9 @@ impl WaitProgress {
     }
 
     fn has_restarted_too_often(&self, member: &Member) -> bool {
-        let excused = self.excused_restarts.get(&MemberKey::new(member)).copied().unwrap_or(0);
-        member.restarts > excused + self.tolerated_restarts
+        let excused_count =
+            self.excused_restarts.get(&MemberKey::new(member)).copied().unwrap_or(0);
+        member.restarts > excused_count + self.tolerated_restarts
     }
 
     /// Returns a description of what to wait for next, and the deadline for it. Returns `None` if
@@ -322,6 +334,7 @@ impl WaitProgress {
         problems: &[HealthProblem],
         timeouts: &Timeouts,
     ) -> bool {
+        // The kinds before `Unschedulable` are a crash and protected mode.
         let container_cannot_start = problems
             .iter()
             .filter(|problem| problem.kind < ProblemKind::Unschedulable)
@@ -330,7 +343,8 @@ impl WaitProgress {
             return true;
         }
 
-        // Pods whose probes need a write would use up the whole limit.
+        // If a pod's probe needs a write, the pod never becomes ready on a read-only master.
+        // Waiting for that pod would use up the whole limit.
         self.stays_read_only(view)
             && view.at_ms > self.advanced_ms + timeouts.probes.min(timeouts.slack)
     }
@@ -363,7 +377,8 @@ impl WaitProgress {
             Some(member) if problem.kind.is_pod_problem() => self.member_deadline(member, timeouts),
             Some(_) if self.is_due_to_refused_login(problem, view) => DO_NOT_WAIT,
             None if problem.kind == ProblemKind::MissingPod => {
-                // A StatefulSet creates no further pod while one is not ready.
+                // A StatefulSet creates no further pod while one is not ready. Kinds of problems
+                // are ordered with the most basic first.
                 let is_blocked = problems
                     .iter()
                     .any(|other| other.kind < problem.kind && other.workload == problem.workload);

@@ -1,7 +1,9 @@
 //! Polls the pods of a running deployment and asks each Redis and Sentinel for its state.
 //!
 //! A deployment here is not a Kubernetes `Deployment`. It is a group of Redis and Sentinel
-//! containers that belong together, and may span several workloads.
+//! containers that belong together, and may span several workloads. A *server* is such a container
+//! as the manifests declare it, and a *member* is its instance in one pod. A poll returns a *view*,
+//! which has the state of all members. Compose services run as pods too.
 
 use super::{
     Result, SurvivalError,
@@ -37,12 +39,15 @@ const HEALTHCHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A Redis or Sentinel container of the manifests.
 pub(crate) struct DeployedServer {
+    /// The container's workload, name and Services, as read from the manifests.
     pub(crate) role: roles::Server,
     pub(crate) is_sentinel: bool,
+    /// Finds and remembers the login for this server's pods.
     pub(crate) access: ServerAccess,
     /// Containers of its pod whose image is not available.
     pub(crate) left_out: Vec<String>,
-    /// The server is a Compose service, and no other service waits for it to be healthy.
+    /// Whether the server counts as ready even if its healthcheck fails. That is so for a Compose
+    /// service that no other service waits for to be healthy.
     pub(crate) serves_when_unhealthy: bool,
 }
 
@@ -131,10 +136,10 @@ impl LiveDeployment {
     pub(super) fn successor(
         &self,
         servers: Vec<Rc<DeployedServer>>,
-        outdated: BTreeSet<String>,
+        outdated_pod_uids: BTreeSet<String>,
     ) -> Self {
         Self {
-            outdated,
+            outdated: outdated_pod_uids,
             began: self.began,
             pods: self.pods.clone(),
             ..Self::new(Arc::clone(&self.target), Arc::clone(&self.client), servers)
@@ -160,6 +165,7 @@ impl LiveDeployment {
             }
 
             for pod in &pods_by_namespace[&workload.namespace] {
+                // A placeholder pod only takes the place of a stopped one, and never runs.
                 if pod_belongs_to(pod, workload) && !is_placeholder(pod) {
                     member_polls.push(self.poll_member(server, self.cache_pod(pod)?));
                 }
@@ -196,6 +202,7 @@ impl LiveDeployment {
         }
     }
 
+    /// Returns the kind, namespace and name of a member's pod.
     pub(crate) fn key(&self, member: &Member) -> ObjectKey {
         crate::survival::fault::key_of(&self.pod(member).json)
     }
@@ -210,6 +217,7 @@ impl LiveDeployment {
         Some(format!("{hostname}.{subdomain}"))
     }
 
+    /// Returns the server of the manifests that a member is an instance of.
     pub(crate) fn server(&self, member: &Member) -> Result<&DeployedServer> {
         let server = self.servers.iter().find(|server| server.runs(member));
         server.map(Rc::as_ref).ok_or_else(|| {
@@ -250,9 +258,9 @@ impl LiveDeployment {
             LoginOutcome::Ready(endpoint) => {
                 self.ask_redis(&endpoint, &server.access.key_prefix(), &mut member.run_id).await?
             }
-            LoginOutcome::NotYet(why) => MemberState::Silent(why),
+            LoginOutcome::NotYet(reason) => MemberState::Silent(reason),
             LoginOutcome::Protected => MemberState::Protected,
-            LoginOutcome::Refused(why) => return Err(SurvivalError::Untested(why)),
+            LoginOutcome::Refused(reason) => return Err(SurvivalError::Untested(reason)),
         };
         Ok(member)
     }
@@ -273,23 +281,25 @@ impl LiveDeployment {
         key_prefix: &str,
         run_id: &mut Option<String>,
     ) -> Result<MemberState> {
-        // With XX, a write to a missing key changes nothing, and is refused wherever writes are.
-        let key = format!("{key_prefix}{NOBODYS}");
+        // `NOBODYS` is the name of a key that never exists. With XX, a write to it changes nothing,
+        // but a server that refuses writes refuses this one too.
+        let missing_key = format!("{key_prefix}{NOBODYS}");
         let commands: [&[&str]; 5] = [
             &["INFO", "replication"],
             &["ROLE"],
-            &["SET", &key, "", "XX"],
+            &["SET", &missing_key, "", "XX"],
             &["DBSIZE"],
             &["CLUSTER", "NODES"],
         ];
         let answers = self.client.commands(endpoint, &commands, LIMITS).await?;
-        let [info, role, write, keys, nodes] = &answers[..] else {
+        let [info, role, test_write, dbsize, cluster_nodes] = &answers[..] else {
             return Err(SurvivalError::Undecided("the client lost a reply".into()));
         };
 
-        let is_loading = is_refused_with(keys, "LOADING") || is_refused_with(write, "LOADING");
+        let is_loading =
+            is_refused_with(dbsize, "LOADING") || is_refused_with(test_write, "LOADING");
         if is_loading || !answers.iter().any(has_value) {
-            return Ok(MemberState::Silent(keys.to_string()));
+            return Ok(MemberState::Silent(dbsize.to_string()));
         }
         run_id.clone_from(&info.run_id);
 
@@ -297,23 +307,24 @@ impl LiveDeployment {
             Some(text) => replies::replication(&text),
             None => replies::role(replies::items(role)),
         };
-        redis.keys = keys.number().map_or(0, i64::unsigned_abs);
-        redis.cluster = replies::cluster_nodes(&nodes.text().unwrap_or_default());
+        redis.keys = dbsize.number().map_or(0, i64::unsigned_abs);
+        redis.cluster = replies::cluster_nodes(&cluster_nodes.text().unwrap_or_default());
         if redis.follows.is_some() {
             return Ok(MemberState::Redis(redis));
         }
 
-        // It looks like a master, but so does a replica that allows neither `INFO` nor `ROLE`.
-        if is_refused_with(write, "READONLY") && info.text().is_none() {
+        // The server looks like a master, but so does a replica that allows neither `INFO` nor
+        // `ROLE`.
+        if is_refused_with(test_write, "READONLY") && info.text().is_none() {
             return Err(SurvivalError::Untested(
                 "a replica answers neither INFO nor ROLE: allow one of them to test replication"
                     .into(),
             ));
         }
-        if let Answer::Refused(why) | Answer::Unknown(why) = &write.answer
-            && !why.starts_with("MOVED")
+        if let Answer::Refused(error) | Answer::Unknown(error) = &test_write.answer
+            && !error.starts_with("MOVED")
         {
-            redis.refuses = Some(why.clone());
+            redis.refuses = Some(error.clone());
         }
         Ok(MemberState::Redis(redis))
     }
@@ -324,18 +335,19 @@ impl LiveDeployment {
         endpoint: &Endpoint,
         run_id: &mut Option<String>,
     ) -> Result<MemberState> {
-        let mut names = self.monitored.clone();
-        if names.is_empty() {
+        let mut master_names = self.monitored.clone();
+        if master_names.is_empty() {
             let masters =
                 self.client.command_within(endpoint, &["SENTINEL", "MASTERS"], LIMITS).await?;
             if !has_value(&masters) {
                 return Ok(MemberState::Silent(masters.to_string()));
             }
-            names.extend(replies::entries(&masters).filter_map(|mut master| master.remove("name")));
+            master_names
+                .extend(replies::entries(&masters).filter_map(|mut master| master.remove("name")));
         }
 
         let mut master_commands: Vec<[&str; 3]> = Vec::new();
-        for name in &names {
+        for name in &master_names {
             for subcommand in ["MASTER", "SLAVES", "SENTINELS"] {
                 master_commands.push(["SENTINEL", subcommand, name.as_str()]);
             }
@@ -378,7 +390,7 @@ fn has_value(reply: &Reply) -> bool {
 }
 
 fn is_refused_with(reply: &Reply, error_code: &str) -> bool {
-    matches!(&reply.answer, Answer::Refused(why) if why.starts_with(error_code))
+    matches!(&reply.answer, Answer::Refused(error) if error.starts_with(error_code))
 }
 
 /// Builds a member from the status of its pod. The caller sets `state` and `run_id`.
@@ -386,17 +398,22 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
     let id = &server.role.id;
     let container = ContainerStatus::for_container(&pod.json, &id.name);
 
-    let unready: Vec<&str> = ContainerStatus::long_running(&pod.json)
+    let unready_containers: Vec<&str> = ContainerStatus::long_running(&pod.json)
         .filter(|status| !status.ready)
         .map(|status| status.name)
         .collect();
-    let blocked: Vec<&str> =
-        unready.iter().copied().filter(|name| server.is_blocked_sidecar(&pod.json, name)).collect();
+    let blocked_sidecars: Vec<&str> = unready_containers
+        .iter()
+        .copied()
+        .filter(|name| server.is_blocked_sidecar(&pod.json, name))
+        .collect();
     // `false` sorts first, so a crashing sidecar is preferred to one without an image.
-    let blocked_sidecar = blocked.iter().copied().min_by_key(|name| server.lacks_image_of(name));
+    let blocked_sidecar =
+        blocked_sidecars.iter().copied().min_by_key(|name| server.lacks_image_of(name));
 
     let is_pod_ready = pod.condition("Ready").is_some_and(|ready| ready.status == "True");
-    let only_sidecars_are_unready = !unready.is_empty() && blocked.len() == unready.len();
+    let only_sidecars_are_unready =
+        !unready_containers.is_empty() && blocked_sidecars.len() == unready_containers.len();
     let running_for = container.running_since().and_then(|since| since.elapsed().ok());
     let is_unhealthy = server.serves_when_unhealthy
         && !container.ready
@@ -480,7 +497,12 @@ fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<MemberState> {
 pub(crate) fn obstacle(pod: &Value, container: &str) -> Option<Obstacle> {
     let mut needed = ContainerStatus::awaited_by(pod, container)
         .chain([ContainerStatus::for_container(pod, container)]);
-    needed.find_map(|status| status.obstacle(status.name == container, 0))
+    // Any crash loop counts, however few restarts it has had.
+    let restart_limit = 0;
+    needed.find_map(|status| {
+        let needs_image = status.name == container;
+        status.obstacle(needs_image, restart_limit)
+    })
 }
 
 /// Describes the restarts of a container; `None` if it has not restarted.

@@ -1,6 +1,8 @@
 //! Works out from a series of polls how an action affected Redis, and when Redis was healthy again.
 //!
-//! The caller does the polling and passes in each result.
+//! An *action* is a scenario step whose effect is not known in advance, such as a Redis command or
+//! a shell script from a runbook. The caller does the polling and passes in each result as a
+//! *view*: the state of all *members*, which are the Redis and Sentinel containers.
 
 use super::view::{HealthView, Member};
 use std::{
@@ -8,10 +10,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The observed effect on Redis of one action, such as a procedure or a command.
+/// The observed effect of one action on Redis.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ActionEffect {
-    /// The last moment at which Redis was undisturbed; `None` if it still is.
+    /// When the effect began, taken as the last poll at which Redis was undisturbed. `None` if
+    /// Redis is still undisturbed.
     pub(crate) began: Option<Instant>,
     /// The pods whose Redis or Sentinel has ended, or has lost the role of master.
     pub(crate) pods: BTreeSet<String>,
@@ -34,16 +37,16 @@ impl EffectWatch {
         Self { effect: ActionEffect::default(), before, undisturbed_at: now, was_healthy }
     }
 
-    /// Records one poll. `is_held` selects the members that a lasting fault affects. They are
-    /// ignored, because their end is not an effect of this action.
+    /// Records one poll. `is_under_lasting_fault` selects the members that an earlier, unhealed
+    /// fault affects. They are ignored, because their end is not an effect of this action.
     pub(super) fn record(
         &mut self,
         view: &HealthView,
-        at: Instant,
+        polled_at: Instant,
         is_healthy: bool,
-        is_held: impl Fn(&Member) -> bool,
+        is_under_lasting_fault: impl Fn(&Member) -> bool,
     ) {
-        for old in self.before.members.iter().filter(|old| !is_held(old)) {
+        for old in self.before.members.iter().filter(|old| !is_under_lasting_fault(old)) {
             let was_up = old.answers() && !old.terminating;
             let is_demoted = self.was_healthy && loses_master_role(old, view);
             if is_demoted || (was_up && has_ended(old, view)) {
@@ -56,7 +59,8 @@ impl EffectWatch {
         if is_disturbed {
             self.effect.began = Some(self.undisturbed_at);
         } else if self.effect.began.is_none() && is_healthy {
-            *self = Self::new(view.clone(), true, at);
+            // Nothing has happened so far, so later polls are compared with this one.
+            *self = Self::new(view.clone(), is_healthy, polled_at);
         }
     }
 }
@@ -105,37 +109,40 @@ pub(crate) struct Recovery {
     pub(crate) missed_at: Option<Instant>,
     /// The first poll since which the condition has held; `None` if it does not hold now.
     pub(crate) held_since: Option<Instant>,
-    /// The total time between successive polls at which the condition did not hold.
+    /// A lower bound of the time for which the condition did not hold: the total time between
+    /// successive polls at which it did not.
     pub(crate) missed_for: Duration,
-    /// An upper bound: `missed_for` plus the gaps to the polls before and after those polls.
+    /// An upper bound of that time. It adds the gaps to the polls before and after the failing
+    /// polls.
     pub(crate) missed_at_most: Duration,
+    /// The time of the latest poll.
     pub(crate) polled_at: Option<Instant>,
 }
 
 impl Recovery {
     /// Records one poll. `was_interrupted` says that a process has ended since the last poll, even
     /// if a new one has replaced it.
-    pub(super) fn record(&mut self, at: Instant, holds: bool, was_interrupted: bool) {
-        let previous_poll = self.polled_at.replace(at);
+    pub(super) fn record(&mut self, polled_at: Instant, holds: bool, was_interrupted: bool) {
+        let previous_poll = self.polled_at.replace(polled_at);
         let held_throughout = holds && !was_interrupted && self.held_since.is_some();
         if held_throughout {
             return;
         }
 
         if let Some(previous_poll) = previous_poll {
-            self.missed_at_most += at.saturating_duration_since(previous_poll);
+            self.missed_at_most += polled_at.saturating_duration_since(previous_poll);
         }
         if holds {
-            self.held_since = Some(at);
+            self.held_since = Some(polled_at);
             return;
         }
 
         if self.held_since.is_none()
             && let Some(missed_at) = self.missed_at
         {
-            self.missed_for += at.saturating_duration_since(missed_at);
+            self.missed_for += polled_at.saturating_duration_since(missed_at);
         }
-        self.missed_at = Some(at);
+        self.missed_at = Some(polled_at);
         self.held_since = None;
     }
 }

@@ -1,8 +1,9 @@
 //! Records whether each application listened to Redis before and after a fault.
 //!
 //! An application listens if it has a connection that is blocked waiting for a job, or that is
-//! subscribed to a channel. The samples come from `CLIENT LIST`. They are plain data, and are saved
-//! as part of the observation.
+//! subscribed to a channel. A *pop* is any command that takes a job from a list, a sorted set or a
+//! stream. The samples come from `CLIENT LIST`. They are plain data, and are saved as part of the
+//! observation, which is the record of a whole run.
 
 use crate::manifest::{ObjectKey, compose::Restart};
 use serde::{Deserialize, Serialize};
@@ -33,13 +34,13 @@ const OTHER_POPS: [&str; 10] = [
 #[serde(default)]
 pub(crate) struct ListeningRecord {
     pub(crate) workloads: Vec<ListeningWorkload>,
-    /// An address that listened before the fault and belongs to no watched pod.
+    /// The address of a client that listened before the fault, but belongs to no watched pod.
     pub(crate) other_address: Option<String>,
-    /// Redis had served a blocking pop before the fault.
+    /// Whether Redis had served a blocking pop before the fault.
     pub(crate) served_pops: bool,
     /// The errors that Redis has replied to applications, by their first word.
     pub(crate) errors: BTreeMap<String, u64>,
-    /// The run deleted the data files.
+    /// Whether the run deleted the data files of Redis.
     pub(crate) was_emptied: bool,
 }
 
@@ -64,6 +65,7 @@ impl ListeningRecord {
 pub(crate) struct ListeningWorkload {
     /// Kind, namespace and name.
     pub(crate) workload: [String; 3],
+    /// The restart policy, in the terms of Compose.
     pub(crate) restart: Restart,
     /// How long the startup probe lets the workload take to start.
     pub(crate) startup_ms: u64,
@@ -141,6 +143,7 @@ pub(crate) struct ListeningLevel {
 }
 
 impl ListeningLevel {
+    /// Whether there is at least one blocked connection or subscription.
     pub(crate) fn listens(self) -> bool {
         self != Self::default()
     }

@@ -6,10 +6,12 @@
 //!
 //! Start at `SurvivalRun` in `run/mod.rs`. It starts the deployment, writes through the clients of
 //! `traffic/`, injects the event, waits for recovery and reads back. It reaches pods only through
-//! the trait `Target`. It records an `EventObservation`, which is plain data.
+//! the trait `Target`, which stands for the environment that runs them. It records an
+//! `EventObservation`, which is plain data.
 //!
 //! `check/` turns that observation into an `EventVerdict`: the symptoms, and the `Fate` of the
-//! data. It is a pure function and needs no cluster. Finding the causes is left to `rules`.
+//! data, such as kept or lost. It is a pure function and needs no cluster. Finding the causes is
+//! left to `rules`.
 
 pub(crate) mod capacity;
 pub(crate) mod check;

@@ -1,5 +1,10 @@
-//! Everything that one run recorded. It is plain data, so a saved observation can be checked again
-//! without a cluster.
+//! The *observation*: everything that one run recorded while it injected an event, such as
+//! `pod-deleted`. It is plain data, so a saved observation can be checked again without a cluster.
+//!
+//! A *shard* is one master with its data. A *view* is the result of polling all Redis and Sentinel
+//! containers once. A *stand-in* replaces something that the test lacks: a local program runs in
+//! the place of an image that cannot be pulled, or a local storage class in the place of the
+//! user's. An *open login* is a way to use a password-protected Redis without its password.
 
 use super::{
     Capacity, Event,
@@ -65,7 +70,7 @@ pub(crate) struct EventObservation {
     /// The images that really ran. Any other image may have been replaced by a stand-in.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) pulled: BTreeSet<String>,
-    /// Nothing in the manifests forms the Redis Cluster, so the run did.
+    /// Whether the run formed the Redis Cluster itself, because nothing in the manifests does.
     pub(crate) formed_cluster: bool,
     /// The name and log of a Job or Compose service that should have formed the Redis Cluster.
     pub(crate) failed_job: Option<(String, ContainerLog)>,
@@ -82,7 +87,7 @@ pub(crate) struct EventObservation {
     pub(crate) before: SettledState,
     /// The deployment at the end.
     pub(crate) after: Option<SettledState>,
-    /// Every change of roles since the event began.
+    /// The views in which roles changed, since the event began.
     pub(crate) views: Vec<HealthView>,
     pub(crate) faults: Vec<InjectedFault>,
     pub(crate) shards: Vec<ShardRecord>,
@@ -102,17 +107,20 @@ pub(crate) struct EventObservation {
     pub(crate) left_out: Vec<(String, String, String)>,
     /// Why the rollout did not finish.
     pub(crate) stuck_rollout: Option<String>,
-    /// The stuck rollout has stopped no old pod, so there is nothing to recover from.
+    /// Whether the stuck rollout has stopped no old pod, so that there is nothing to recover from.
     pub(crate) old_pods_serve: bool,
     /// The faults of the event that were not injected, because an earlier fault ended badly.
     pub(crate) faults_left_out: Option<String>,
     /// Evidence that the machine stalled after the event began.
     pub(crate) stall: Option<String>,
-    /// When Kubernetes would have put the new Redis behind its Service, if the run skipped that
-    /// wait.
+    /// Set if the run saved time by skipping the delays of probes. It is the time at which
+    /// Kubernetes would have put the new Redis behind its Service.
     pub(crate) skipped_until_ms: Option<u64>,
     pub(crate) upgrade: Option<Upgrade>,
+    /// The measurements of an event that takes Redis to a limit, such as `memory-full`.
     pub(crate) capacity: Option<Capacity>,
+    /// Whether the watched applications waited for jobs and messages, before the fault and after
+    /// it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) listening: Option<ListeningRecord>,
 }
@@ -132,7 +140,7 @@ impl EventObservation {
         self.upgrade.as_ref().map_or(&[], |upgrade| &upgrade.open_logins)
     }
 
-    /// Whether the event filled this resource.
+    /// Whether the event is one that fills this resource, such as the memory or the volume.
     pub(crate) fn filled(&self, resource: Fills) -> bool {
         self.event.is_some_and(|event| event.traits().fills == Some(resource))
     }
@@ -146,8 +154,8 @@ impl EventObservation {
             .or_else(|| self.views.iter().find(|view| view.at_ms == fault.at_ms))
     }
 
-    /// Sets the event by which lost data is judged. An earlier event is kept if the manifests do
-    /// not guarantee that the data survives it.
+    /// Sets the event by which lost data is judged. If an earlier event is set that the data of
+    /// some shard is not guaranteed to survive, that event stays.
     pub(super) fn set_event(&mut self, event: Event) {
         let earlier_may_lose_data = self.event.is_some_and(|earlier| {
             self.shards.iter().any(|shard| shard.persistence.guarantee(earlier).is_none())
@@ -228,7 +236,7 @@ pub(crate) struct Upgrade {
     pub(crate) with_old_password: Vec<String>,
     /// The old and the new image of Redis.
     pub(crate) images: [String; 2],
-    /// The version that stood in for both images, if the images differ: `Redis 7.0.15`.
+    /// Set if the images differ, but a stand-in made the same version run for both: `Redis 7.0.15`.
     pub(crate) one_program: Option<String>,
     /// The settings and storage of each new master.
     pub(crate) shards: Vec<ShardRecord>,
@@ -251,9 +259,11 @@ pub(crate) struct RefusedUpdate {
     /// The immutable field: `spec.serviceName`. `None` if that is not the only reason for the
     /// refusal.
     pub(crate) field: Option<String>,
+    /// The location in the manifests.
     pub(crate) place: Place,
     pub(crate) reason: String,
-    /// The user's storage classes may allow what their stand-ins refuse.
+    /// Whether the user's cluster may accept the update, because its storage classes may allow what
+    /// their stand-ins refuse.
     pub(crate) depends_on_cluster: bool,
 }
 
@@ -281,11 +291,11 @@ pub(crate) struct InjectedFault {
     pub(crate) master: String,
     /// The result of waiting for a new master, if the run kept the old one down.
     pub(crate) election: Option<Election>,
-    /// Redis was down until the run restored the node or the pod.
+    /// Whether Redis was down until the run restored the node or the pod.
     pub(crate) waits: bool,
-    /// Set if a replica took over, but clients did not switch to it.
+    /// The clients' problem, if a replica took over but they did not switch to it.
     pub(crate) stranded: Option<HealthProblem>,
-    /// SIGTERM did not stop Redis within the grace period.
+    /// Whether Redis still ran at the end of the grace period after SIGTERM.
     pub(crate) outlived_grace: bool,
     /// The fault was meant to be a crash, but the target could only stop the pod gracefully.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -293,7 +303,7 @@ pub(crate) struct InjectedFault {
     /// The pod and name of each container that ran until the end of its grace period.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) overdue: Vec<(String, String)>,
-    /// The pod of each container that a procedure stopped or restarted, once for each time.
+    /// The pod of each container that a runbook's script stopped or restarted, once for each time.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) stops: Vec<String>,
 }
@@ -408,6 +418,7 @@ pub(crate) struct WriteStreak {
     pub(crate) waits: Vec<Range<u64>>,
 }
 
+/// The outcome of a write that a client sent during the event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum WriteOutcome {
@@ -436,14 +447,14 @@ pub(crate) struct ServiceSample {
 /// One attempt to connect to Redis with an application's settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ConnectionAttempt {
-    /// An index into the connections of this Redis.
+    /// An index into the list of the applications' connections to this Redis.
     pub(crate) connection: usize,
     /// The workloads that use this connection.
     pub(crate) clients: Vec<String>,
     /// The setting that defines the connection, such as `REDIS_URL`.
     pub(crate) setting: String,
     pub(crate) address: String,
-    /// The clients use the connection only to form the Redis Cluster.
+    /// Whether the clients use the connection only to form the Redis Cluster.
     #[serde(skip)]
     pub(crate) is_of_setup: bool,
     pub(crate) after_event: bool,
@@ -511,8 +522,8 @@ impl ContainerLog {
 
 /// Returns the name in a shell's `NAME: not found` or `NAME: command not found`.
 fn missing_command(line: &str) -> Option<&str> {
-    let start = line.strip_suffix("not found")?;
-    let up_to_name = start.trim_end_matches("command ").trim_end_matches([' ', ':']);
+    let message_start = line.strip_suffix("not found")?;
+    let up_to_name = message_start.trim_end_matches("command ").trim_end_matches([' ', ':']);
     up_to_name.rsplit(' ').next()
 }
 

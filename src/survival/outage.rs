@@ -1,6 +1,9 @@
-//! Calculates how long clients could not write.
+//! Calculates how long clients could not write, from the writes that a run recorded for each
+//! *shard* (a master with its data).
 //!
-//! This is the only such calculation, so the table, the chart, the steps and JSON all agree.
+//! An outage consists of *gaps*, in which writes failed or another Redis took over, and of *waits*,
+//! in which a write was only slow. This is the only such calculation, so the report's table and
+//! chart, the scenario steps and the JSON output all agree.
 
 use super::observation::{EventObservation, WriteOutcome, WriteStreak};
 use std::ops::Range;
@@ -18,7 +21,7 @@ pub(crate) struct FaultOutage {
     pub(crate) from_ms: u64,
     /// The total length of all interruptions.
     pub(crate) down_ms: u64,
-    /// Writes still failed when the clients stopped.
+    /// Whether writes still failed when the clients stopped.
     pub(crate) is_open: bool,
 }
 
@@ -49,16 +52,17 @@ fn shard_outage(
     skipped_until_ms: Option<u64>,
 ) -> Option<FaultOutage> {
     let Interruptions { mut gaps, mut waits } = interruptions(history);
-    let last_acknowledged = history.iter().rfind(|writes| !has_failed(writes))?;
-    let last = history.last()?;
+    let last_acknowledged = history.iter().rfind(|streak| !has_failed(streak))?;
+    let last_streak = history.last()?;
 
-    let is_open = has_failed(last) && window.contains(&last.until_ms);
+    let is_open = has_failed(last_streak) && window.contains(&last_streak.until_ms);
     if is_open {
-        gaps.push(last_acknowledged.until_ms..last.until_ms);
+        gaps.push(last_acknowledged.until_ms..last_streak.until_ms);
     }
     gaps.retain(|gap| window.contains(&gap.end));
 
-    // The run skipped a delay that real clients would have had, so add it to the last gap.
+    // The run skipped probe delays that real clients would have waited for, so the last gap is
+    // extended to the time at which those clients could have connected.
     if let Some(skipped_until_ms) = skipped_until_ms
         && let Some(gap) = gaps.last_mut()
     {
@@ -84,36 +88,38 @@ fn shard_outage(
     Some(outage)
 }
 
+/// Finds the gaps and waits in a shard's writes. Failures after the last acknowledgement are left
+/// to the caller.
 fn interruptions(history: &[WriteStreak]) -> Interruptions {
     let mut gaps = Vec::new();
     let mut waits = Vec::new();
     let mut last_acknowledged: Option<&WriteStreak> = None;
-    let mut failed_since = false;
+    let mut has_failed_in_between = false;
 
-    for writes in history {
-        if has_failed(writes) {
-            failed_since = true;
+    for streak in history {
+        if has_failed(streak) {
+            has_failed_in_between = true;
             continue;
         }
 
         if let Some(previous) = last_acknowledged
-            && (failed_since || previous.server != writes.server)
+            && (has_failed_in_between || previous.server != streak.server)
         {
-            gaps.push(previous.until_ms..writes.from_ms);
+            gaps.push(previous.until_ms..streak.from_ms);
             // A wait that ends with the gap is already part of it.
-            waits.extend(writes.waits.iter().filter(|wait| wait.end > writes.from_ms).cloned());
+            waits.extend(streak.waits.iter().filter(|wait| wait.end > streak.from_ms).cloned());
         } else {
-            waits.extend_from_slice(&writes.waits);
+            waits.extend_from_slice(&streak.waits);
         }
 
-        last_acknowledged = Some(writes);
-        failed_since = false;
+        last_acknowledged = Some(streak);
+        has_failed_in_between = false;
     }
     Interruptions { gaps, waits }
 }
 
-fn has_failed(writes: &WriteStreak) -> bool {
-    matches!(writes.outcome, WriteOutcome::Failed(_))
+fn has_failed(streak: &WriteStreak) -> bool {
+    matches!(streak.outcome, WriteOutcome::Failed(_))
 }
 
 fn length(period: &Range<u64>) -> u64 {

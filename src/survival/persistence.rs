@@ -1,7 +1,9 @@
-//! Describes how a running Redis stores its data, and which events that data should survive.
+//! Describes how a running Redis stores its data, and which events (injected failures, such as
+//! `pod-deleted`) that data should survive.
 //!
-//! The manifests imply a guarantee. For example, with a claim and an append-only file, the data
-//! should survive the loss of the pod.
+//! The manifests imply a guarantee. For example, with a claim (a `PersistentVolumeClaim`) and an
+//! append-only file, the data should survive the loss of the pod. Compose services are converted to
+//! pods, so the same code describes them.
 
 use super::{Event, events::Destroys};
 use crate::manifest::compose::{CONTAINER_LAYER, MISPLACED_VOLUME};
@@ -14,14 +16,15 @@ use std::path::{Path, PathBuf};
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum StorageKind {
     Claim,
-    /// No volume, although a writable claim is mounted elsewhere in the container.
+    /// The directory is on no volume, although a writable claim is mounted elsewhere in the
+    /// container.
     BesideClaim,
     EmptyDir,
     /// An emptyDir with `medium: Memory`.
     Memory,
     HostPath,
     OtherVolume,
-    /// No volume.
+    /// The directory is on no volume, but in the container's own file system.
     #[default]
     Container,
 }
@@ -43,11 +46,12 @@ pub(crate) struct PersistenceSetup {
     pub(crate) host_volume: Option<String>,
     /// The directory's path within its volume.
     pub(crate) within: String,
-    /// A Compose service mounts the volume for its data elsewhere.
+    /// Whether a Compose service has a volume that is meant for its data, but mounts it at another
+    /// path than the data directory.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_misplaced_volume: bool,
     pub(crate) append_only: bool,
-    /// Redis saves a snapshot at a graceful shutdown.
+    /// Whether Redis saves a snapshot at a graceful shutdown.
     pub(crate) snapshots: bool,
 }
 
@@ -70,7 +74,7 @@ impl PersistenceSetup {
             None => StorageKind::Container,
         };
         let data_volume = data_mount.and_then(|mount| mounted_volume(pod, mount));
-        let within = data_mount.map(|mount| path_within_volume(mount, &directory));
+        let path_in_volume = data_mount.map(|mount| path_within_volume(mount, &directory));
 
         Self {
             directory,
@@ -78,7 +82,7 @@ impl PersistenceSetup {
             volume: data_mount.map(|mount| mount.name.clone()),
             source: data_volume.and_then(durable_source),
             host_volume: None,
-            within: within.unwrap_or_default(),
+            within: path_in_volume.unwrap_or_default(),
             has_misplaced_volume: mounts.iter().any(|mount| mount.name == MISPLACED_VOLUME),
             append_only: setting("appendonly") == "yes",
             snapshots: saves_on_sigterm(&setting),
@@ -97,15 +101,15 @@ impl PersistenceSetup {
 
     /// Returns why the data should survive the event; `None` if the manifests do not guarantee it.
     pub(crate) fn guarantee(&self, event: Event) -> Option<String> {
-        let storage = self.storage_guarantee(event)?;
-        let file = if self.append_only {
+        let storage_reason = self.storage_guarantee(event)?;
+        let file_reason = if self.append_only {
             "the append-only file is on"
         } else if self.snapshots && event.spec().graceful {
             "a snapshot is saved at an orderly end"
         } else {
             return None;
         };
-        Some(format!("{storage} and {file}"))
+        Some(format!("{storage_reason} and {file_reason}"))
     }
 
     /// Returns why the data directory should survive the event; `None` if it need not.
@@ -124,6 +128,8 @@ impl PersistenceSetup {
         if self.storage == StorageKind::Container {
             return None;
         }
+        // This volume stands for the own files of a Compose container. A restart keeps those files,
+        // but a new container lacks them.
         if self.volume.as_deref() == Some(CONTAINER_LAYER) && event.spec().graceful {
             return None;
         }

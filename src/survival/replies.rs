@@ -1,4 +1,5 @@
-//! Parses what Redis and Sentinel report about themselves.
+//! Parses what Redis and Sentinel report about themselves: the replies to `INFO`, `ROLE`,
+//! `CLUSTER NODES` and `SENTINEL`. The results go into the types of `view`.
 
 use super::view::{ClusterNode, MonitoredMaster, RedisStatus};
 use crate::survival::traffic::{Answer, Reply, Value};
@@ -122,9 +123,10 @@ fn reachable_ids(reply: &Reply) -> Vec<String> {
 
 /// Whether a Sentinel reaches this replica or peer.
 ///
-/// Sentinels learn of each other through the master, and flag a new peer only after
-/// `down-after-milliseconds`. Until its first reply, the unanswered ping and the "last reply" both
-/// date from its discovery.
+/// The flags alone do not show that. Sentinels learn of each other through the master, and flag a
+/// new peer as down only after `down-after-milliseconds`. Until the peer's first reply, the
+/// unanswered ping and the "last reply" both date from the peer's discovery. So two equal ages mean
+/// that the peer has never replied.
 fn is_reachable(entry: &BTreeMap<String, String>) -> bool {
     const SAME_MOMENT_MS: u64 = 10;
 

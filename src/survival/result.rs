@@ -1,4 +1,7 @@
 //! The results of checking an observation: the fate of the data, and the symptoms that were found.
+//!
+//! An *event* is a failure that a run injects, such as `pod-deleted`, and the *observation* is
+//! everything that the run recorded. A *symptom* says what went wrong, but not why.
 
 use super::view::HealthProblem;
 use serde::{Deserialize, Serialize};
@@ -95,17 +98,23 @@ pub struct Rollback {
 pub(crate) struct EventVerdict {
     /// The worst fate in `pods`.
     pub(crate) fate: Fate,
+    /// The fate of each pod's data, by the name of the pod.
     pub(crate) pods: BTreeMap<String, Fate>,
+    /// The number of acknowledged writes that the verdict covers.
     pub(crate) acknowledged: usize,
+    /// How many of those writes are missing or changed.
     pub(crate) lost: usize,
+    /// The longest time for which a fault kept clients from writing. `None` if that is not known
+    /// for every fault.
     pub(crate) down_ms: Option<u64>,
     pub(crate) in_flight: Option<InFlight>,
     pub(crate) failovers: Vec<Failover>,
+    /// Whether the deployment was healthy at the end. `None` if that was not checked.
     pub(crate) recovered: Option<bool>,
     pub(crate) symptoms: Vec<Symptom>,
     /// Why the observation gives no verdict.
     pub(crate) undecided: Option<String>,
-    /// There is no verdict because the machine stalled.
+    /// Whether the reason for giving no verdict is that the machine stalled.
     pub(crate) stalled: bool,
 }
 
@@ -129,8 +138,8 @@ pub(crate) enum SymptomKind {
     Lost {
         shard: usize,
     },
-    /// Only writes made during the event are missing. `two_masters`: another Redis accepted writes
-    /// at the same time.
+    /// Only writes made during the event are missing. `two_masters` says whether another Redis
+    /// accepted writes at the same time.
     LostInFlight {
         shard: usize,
         two_masters: bool,
@@ -145,7 +154,8 @@ pub(crate) enum SymptomKind {
         fault: usize,
         pod: String,
     },
-    /// A Sentinel's count of the members is wrong. Only a scenario step checks this.
+    /// A Sentinel's count of the replicas or of the other Sentinels is wrong. Only a scenario step
+    /// checks this.
     Miscounts,
     /// A Service leads writers to replicas.
     ReadOnlyService {
@@ -156,23 +166,25 @@ pub(crate) enum SymptomKind {
     Refused {
         update: usize,
     },
-    /// One program stood in for the old and the new image.
+    /// An image of an upgrade was not available, and a local program ran in its place. As a result,
+    /// the same version ran before and after the upgrade.
     SameStandIn,
     /// An upgrade kept the data, and its rollback does not.
     RollbackFails,
     /// A limit of the manifests is too tight for the data that they allow.
     Limit(CapacityLimit),
-    /// The run had to form the Redis Cluster.
+    /// The manifests did not form the Redis Cluster, so the run had to.
     ClusterNotFormed,
     /// A node that the result was meant to cover is not in the Redis Cluster.
     OutsideCluster {
         node: usize,
     },
-    /// The run had to start a workload again after Redis.
+    /// A workload failed when it started together with Redis, so the run started it again
+    /// afterwards.
     StartedEarly {
         start: usize,
     },
-    /// A part of the deployment did not run.
+    /// A container of the deployment did not run, because its image is not available.
     LeftOut {
         part: usize,
     },
@@ -181,10 +193,13 @@ pub(crate) enum SymptomKind {
 /// The limit that Redis hits with a full data set or a full volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CapacityLimit {
+    /// The container's memory limit is too low.
     Memory,
     /// A save failed although the volume had space.
     Save,
+    /// The data did not fit into the `PersistentVolumeClaim`.
     Claim,
+    /// The snapshot at shutdown may take longer than the termination grace period.
     GracePeriod,
     /// A startup or liveness probe gives up before Redis has loaded.
     LoadingTime,

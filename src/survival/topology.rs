@@ -1,5 +1,8 @@
 //! Works out from one poll which Redis is master, and which problems keep the deployment from being
 //! healthy.
+//!
+//! The result of a poll is a `HealthView`. Each Redis or Sentinel container in it is a *member*,
+//! and a *monitor* is one Sentinel's report on one master. The types are defined in `view`.
 
 use super::view::{
     ClusterNode, HealthProblem, HealthView, Member, MemberState, MonitoredMaster, ProblemKind,
@@ -13,14 +16,15 @@ pub(super) const SLOTS: usize = 16384;
 /// The shape that the deployment has when it is healthy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HealthExpectations {
-    /// Workload, container and number of pods.
+    /// For each Redis or Sentinel container: its workload, its name, and how many pods it should
+    /// have.
     pub(crate) pods: Vec<(String, String, usize)>,
     /// The number of masters; `None` until the deployment has started.
     pub(crate) masters: Option<usize>,
-    /// The readiness probe passes on masters only, which keeps replicas out of the Service.
+    /// Whether the readiness probe passes on masters only, which keeps replicas out of the Service.
     pub(crate) unready_replicas: bool,
-    /// The workloads that the manifests attach to a replica, each with the workload of that
-    /// replica.
+    /// The replicas that the manifests make follow another replica. Each pair has the workload of
+    /// the follower, and the workload that it follows.
     pub(crate) chained: Vec<(String, String)>,
 }
 
@@ -28,13 +32,14 @@ impl HealthExpectations {
     /// Whether the manifests put another replica between `replica` and `master`, and that chain
     /// still exists. Sentinels discover only the master's direct replicas.
     fn is_chained(&self, replica: &Member, master: &Member) -> bool {
-        let host = replica.redis().and_then(|redis| redis.follows.as_deref()).unwrap_or_default();
-        if master.is_reached_by(host) {
+        let followed_host =
+            replica.redis().and_then(|redis| redis.follows.as_deref()).unwrap_or_default();
+        if master.is_reached_by(followed_host) {
             return false;
         }
 
-        self.chained.iter().any(|(workload, followed)| {
-            *workload == replica.workload && *followed != master.workload
+        self.chained.iter().any(|(follower, followed)| {
+            *follower == replica.workload && *followed != master.workload
         })
     }
 }
@@ -42,6 +47,7 @@ impl HealthExpectations {
 impl ProblemKind {
     /// Whether a pod is not up, as opposed to running servers that disagree.
     pub(crate) fn is_pod_problem(self) -> bool {
+        // The kinds are ordered, and those about pods come first.
         self <= Self::NotReady
     }
 }
@@ -100,6 +106,16 @@ pub(crate) fn election_ms(down_after_ms: u64, failover_timeout_ms: u64, attempts
     down_after_ms + 2 * failover_timeout_ms * (attempts - 1)
 }
 
+/// The sort key for competing masters. Higher is better, and earlier fields matter more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MasterRank {
+    sentinel_votes: usize,
+    accepts_writes: bool,
+    synced_replicas: usize,
+    is_not_terminating: bool,
+    is_ready: bool,
+}
+
 // The roles of the members.
 impl HealthView {
     pub(crate) fn topology(&self) -> RedisTopology {
@@ -140,22 +156,21 @@ impl HealthView {
             .map(|(member, _)| member)
     }
 
-    /// Returns the sort key for competing masters. The votes of Sentinels matter most.
-    fn master_rank(
-        &self,
-        member: &Member,
-        redis: &RedisStatus,
-    ) -> (usize, bool, usize, bool, bool) {
-        let accepts_writes = redis.refuses.is_none();
-        let replicas = self.replicas_of(member).count();
-        (self.votes(member), accepts_writes, replicas, !member.terminating, member.ready)
+    fn master_rank(&self, member: &Member, redis: &RedisStatus) -> MasterRank {
+        MasterRank {
+            sentinel_votes: self.votes(member),
+            accepts_writes: redis.refuses.is_none(),
+            synced_replicas: self.replicas_of(member).count(),
+            is_not_terminating: !member.terminating,
+            is_ready: member.ready,
+        }
     }
 
-    /// Returns the masters that have taken over from the pod `old`.
-    pub(crate) fn successors<'v>(&'v self, old: &'v str) -> impl Iterator<Item = &'v Member> {
+    /// Returns the masters that have taken over from the master in `old_pod`.
+    pub(crate) fn successors<'v>(&'v self, old_pod: &'v str) -> impl Iterator<Item = &'v Member> {
         self.masters()
             .map(|(member, _)| member)
-            .filter(move |member| member.pod != old && self.is_elected(member))
+            .filter(move |member| member.pod != old_pod && self.is_elected(member))
     }
 
     /// Whether most of the Sentinels that answer name this master. Always true without Sentinels.
@@ -177,8 +192,8 @@ impl HealthView {
     }
 
     /// Whether more masters accept writes than there are shards.
-    pub(crate) fn has_two_masters(&self, shards: usize) -> bool {
-        self.masters().filter(|(_, redis)| redis.refuses.is_none()).count() > shards
+    pub(crate) fn has_two_masters(&self, shard_count: usize) -> bool {
+        self.masters().filter(|(_, redis)| redis.refuses.is_none()).count() > shard_count
     }
 
     /// Returns the report of a Sentinel that is replacing its master, and has the votes and a
@@ -302,16 +317,17 @@ impl HealthView {
     /// Returns a problem if there are too few or too many masters. In a Redis Cluster, it counts
     /// the masters' slots instead.
     fn master_count_problem(&self, expected: &HealthExpectations) -> Option<HealthProblem> {
-        let pods: Vec<&str> = self.masters().map(|(member, _)| member.pod.as_str()).collect();
-        let monitored: BTreeSet<&String> =
+        let master_pods: Vec<&str> =
+            self.masters().map(|(member, _)| member.pod.as_str()).collect();
+        let monitored_names: BTreeSet<&String> =
             self.monitors().map(|(_, monitor)| &monitor.name).collect();
         let (actual, wanted) = match self.topology() {
             RedisTopology::Cluster => {
                 let slots: usize = self.masters().map(|(_, redis)| redis.slot_count()).sum();
                 (slots, SLOTS)
             }
-            RedisTopology::Sentinel => (pods.len(), monitored.len().max(1)),
-            _ => (pods.len(), expected.masters.unwrap_or(pods.len()).max(1)),
+            RedisTopology::Sentinel => (master_pods.len(), monitored_names.len().max(1)),
+            _ => (master_pods.len(), expected.masters.unwrap_or(master_pods.len()).max(1)),
         };
         if actual == wanted {
             return None;
@@ -326,9 +342,10 @@ impl HealthView {
             return Some(HealthProblem::new(ProblemKind::NoMaster, &Member::default(), text));
         }
 
-        let (extra, _) = self.masters().find(|(member, _)| Some(*member) != self.master(None))?;
-        let text = format!("there are {} masters: {}", pods.len(), pods.join(", "));
-        Some(HealthProblem::new(ProblemKind::SeveralMasters, extra, text))
+        let (extra_master, _) =
+            self.masters().find(|(member, _)| Some(*member) != self.master(None))?;
+        let text = format!("there are {} masters: {}", master_pods.len(), master_pods.join(", "));
+        Some(HealthProblem::new(ProblemKind::SeveralMasters, extra_master, text))
     }
 
     /// Returns a problem if this Redis has a wrong picture of another cluster node, or is a replica
@@ -366,7 +383,8 @@ impl HealthView {
         };
 
         if listed.is_up() {
-            // A replica that keeps trying to sync gossips late. Its sync is the problem.
+            // A replica that keeps trying to sync is late with its cluster gossip. The failing sync
+            // is the real problem, and is reported as such.
             if self.is_unsynced_replica(redis) || self.is_unsynced_replica(other_redis) {
                 return None;
             }
@@ -431,10 +449,10 @@ impl HealthView {
             }
         }
 
-        let reached = monitor.reachable_sentinels.len();
-        let others = self.sentinels().count() - 1;
-        if reached < others {
-            let text = format!("{name} reaches {reached} of {others} other Sentinels");
+        let reached_count = monitor.reachable_sentinels.len();
+        let other_count = self.sentinels().count() - 1;
+        if reached_count < other_count {
+            let text = format!("{name} reaches {reached_count} of {other_count} other Sentinels");
             return Some(HealthProblem::new(ProblemKind::SentinelWithoutPeers, sentinel, text));
         }
         None

@@ -1,7 +1,8 @@
 //! The state of a deployment at one moment: its Redis and Sentinel containers, and their replies.
 //!
-//! Each poll produces one view, and each container in it is called a member. Views are plain data,
-//! and are saved as part of the observation.
+//! A deployment here is a group of Redis and Sentinel containers that belong together. Each poll
+//! produces one *view*, and each container in it is called a *member*. Views are plain data, and
+//! are saved as part of the observation, which is the record of a whole run.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -40,14 +41,14 @@ pub(crate) struct Member {
     pub(crate) is_sentinel: bool,
     pub(crate) node: String,
     pub(crate) ip: String,
-    /// The Services that lead to it. Each host name of a Compose service is one: its name, its
-    /// `container_name` and its aliases.
+    /// The names of the Services that lead to this member. For a Compose service, each of its host
+    /// names counts as a Service: its name, its `container_name` and its aliases.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) services: Vec<String>,
-    /// The pod is ready, or would be without its blocked sidecar.
+    /// Whether the pod is ready, or would be without its blocked sidecar.
     pub(crate) ready: bool,
-    /// The container's healthcheck fails. It still counts as ready, because Docker keeps sending
-    /// clients to it.
+    /// Whether the healthcheck of a Compose container fails. The member still counts as ready,
+    /// because Docker keeps sending clients to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unhealthy: bool,
     /// Another container of the pod that cannot start. If there are several, a crashing container
@@ -65,6 +66,7 @@ pub(crate) struct Member {
     /// Each container of its pod that has restarted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) restarted: Vec<Restarted>,
+    /// The id of the server process, which changes at each restart. `None` if it is not known.
     pub(crate) run_id: Option<String>,
     pub(crate) state: MemberState,
 }
@@ -113,7 +115,7 @@ pub(crate) struct RedisStatus {
     pub(crate) link_up: bool,
     /// Seconds since a replica last heard from its master.
     pub(crate) idle_s: u64,
-    /// `replica-priority` is 0.
+    /// Whether `replica-priority` is 0, so that this replica is never promoted.
     pub(crate) never_promoted: bool,
     /// A master and the replicas that are in sync with it share this id.
     pub(crate) replication_id: String,
@@ -135,9 +137,9 @@ pub(crate) struct ClusterNode {
     pub(crate) ip: String,
     /// `myself,master`, `master,fail?`.
     pub(crate) flags: String,
-    /// The config epoch. Only a master's is its own.
+    /// The config epoch. The line of a replica shows the epoch of its master.
     pub(crate) epoch: u64,
-    /// Ranges that include both ends.
+    /// The node's hash slots, as ranges that include both ends.
     pub(crate) slots: Vec<(u16, u16)>,
 }
 
@@ -146,6 +148,7 @@ pub(crate) struct ClusterNode {
 #[serde(default)]
 pub(crate) struct SentinelStatus {
     pub(crate) tilt: bool,
+    /// The Sentinel's report on each master that it monitors.
     pub(crate) monitors: Vec<MonitoredMaster>,
 }
 
@@ -289,14 +292,15 @@ impl Member {
         matches!(self.state, MemberState::Redis(_) | MemberState::Sentinel(_))
     }
 
-    /// Describes the Service's mistake, for a member that [`HealthView::misselected`] returned.
+    /// Says what the operator's master Service gets wrong about this member, as in
+    /// `selects the replica redis-1`. The member must come from [`HealthView::misselected`].
     pub(crate) fn describe_misselection(&self) -> String {
-        let mistake = if self.is_selected == Some(true) {
+        let wrong_selection = if self.is_selected == Some(true) {
             "selects the replica"
         } else {
             "does not select the master"
         };
-        format!("{mistake} {}", self.pod)
+        format!("{wrong_selection} {}", self.pod)
     }
 
     /// Whether this is the same container as `old`, and it has restarted since.
@@ -313,7 +317,7 @@ impl Member {
     /// Services. A Service may lead to other pods too.
     pub(super) fn is_reached_by(&self, host: &str) -> bool {
         let first_label = host.split('.').next().unwrap_or_default();
-        // A Compose service has its name also if it publishes no port of Redis.
+        // A Compose service is reached by its name even if it publishes no port of Redis.
         let workload_name = self.workload.rsplit('/').next().unwrap_or_default();
         let mut names = self.services.iter().map(String::as_str).chain([workload_name]);
         self.is_at(host) || names.any(|name| name.eq_ignore_ascii_case(first_label))
@@ -360,11 +364,11 @@ impl fmt::Display for Member {
         let prefix = if self.is_sentinel { "the Sentinel of " } else { "" };
         write!(f, "{prefix}{} ", self.pod)?;
         match &self.state {
-            MemberState::Silent(why) => write!(f, "does not answer ({why})"),
+            MemberState::Silent(reason) => write!(f, "does not answer ({reason})"),
             MemberState::Unscheduled => f.write_str("does not answer (it is not scheduled)"),
-            MemberState::Unschedulable(why) => write!(f, "has no node to run on: {why}"),
-            MemberState::Crashing(why) | MemberState::Broken(why) => {
-                write!(f, "does not start: {why}")
+            MemberState::Unschedulable(reason) => write!(f, "has no node to run on: {reason}"),
+            MemberState::Crashing(reason) | MemberState::Broken(reason) => {
+                write!(f, "does not start: {reason}")
             }
             MemberState::Protected => f.write_str("is in protected mode"),
             MemberState::Redis(RedisStatus { follows: Some(host), link_up: true, .. }) => {

@@ -1,14 +1,16 @@
 //! Recognises the log messages of Redis, Valkey and Sentinel.
 //!
-//! All known wordings are in the table below. Rules read logs only for facts that `INFO` and the
-//! roles do not show.
+//! A message is worded differently in different versions. The table below gives each meaning a
+//! variant of [`Logged`], and lists all its known wordings. The rules that explain a failure read
+//! logs only for facts that `INFO` and the roles do not show.
 
 use super::observation::ContainerLog;
 
 /// Defines [`Logged`] from rows of the form `Variant: [texts], [situations];`.
 ///
-/// The texts are the wordings of the message in all versions. The situations are recordings of
-/// `ci/record-logs` in which every version logs one of these texts. Only tests use the situations.
+/// The texts are the wordings of the message in all versions. The situations name logs that the
+/// script `ci/record-logs` has recorded, and in which every version logs one of these texts. Only
+/// tests use the situations.
 macro_rules! wordings {
     ($($meaning:ident: $texts:expr, $situations:expr;)+) => {
         /// The meaning of a log line.
@@ -37,7 +39,8 @@ wordings! {
     DataLoaded: ["DB loaded from"], ["start-with-snapshot", "start-with-append-only"];
     SnapshotLoaded: ["DB loaded from disk"], ["start-with-snapshot"];
     AppendOnlyCreated: ["Creating AOF base file"], ["first-start-append-only"];
-    // Only some versions have this bug.
+    // Redis denies a command while it replays its append-only file. Only some versions have this
+    // bug, so no situation is listed.
     ReplayDenied: ["AOF-loading-client: '-NOPERM"], [];
     UnreadableFormat:
         [
@@ -52,9 +55,10 @@ wordings! {
     UnknownSetting: ["Bad directive", "Unresolved Configuration"], ["unknown-setting"];
     RefusedLine: [REFUSED_LINE], ["unknown-setting", "unresolved-master"];
     ModuleNotOpened: [" failed to load: "], ["missing-module"];
-    // Only some builds lack defragmentation.
+    // Only some builds lack defragmentation, so no situation is listed.
     NotInBuild: ["defragmentation cannot be enabled"], [];
-    // Redis 5 gives no reason. A missing file that is mounted alone becomes a directory.
+    // Redis 5 does not say why it cannot open a file. "Is a directory" is listed because mounting a
+    // single file that is missing creates a directory.
     MissingFile: ["No such file", "no such file", "can't open config file", "Is a directory"], [];
     ModuleAborts: ["Can't load module from"], ["missing-module"];
 
@@ -103,10 +107,12 @@ wordings! {
 
 /// A server logs this before it quotes a config line that it refuses.
 const REFUSED_LINE: &str = ">>> '";
-/// The log lines that cover a replica's latest attempt to sync. An attempt takes about ten.
+/// How many lines at the end of a log cover a replica's latest attempt to sync. An attempt takes
+/// about ten.
 const SYNC_ATTEMPT_LINES: usize = 12;
 
 impl Logged {
+    /// Whether the log line contains any wording of this meaning.
     pub(crate) fn is_in(self, line: &str) -> bool {
         self.texts().iter().any(|text| line.contains(text))
     }

@@ -1,7 +1,10 @@
-//! Judges the events that take Redis to a limit of memory, disk space or time.
+//! Judges the events that take Redis to a limit of memory, disk space or time, such as
+//! `memory-full`. It reads the measurements in `Capacity`, and adds symptoms to the event's
+//! verdict.
 //!
 //! The user's machines may be faster or slower than this one. So a verdict that depends on speed
-//! uses CPU time, and needs a clear margin.
+//! uses CPU time, and needs a clear margin. If the run could load only a *sample* of the data set,
+//! the measurements are scaled up to *predict* those of the full data set.
 
 use super::error_or_warning;
 use crate::survival::{
@@ -34,7 +37,8 @@ impl EventObservation {
         self.logs.iter().find_map(|log| log.find(meaning))
     }
 
-    /// Whether the kernel killed a Redis, or only its saving child, during an event at a limit.
+    /// Whether the kernel killed a Redis, or only the child process that saves its data, during an
+    /// event that takes Redis to a limit.
     pub(crate) fn is_oom_killed(&self) -> bool {
         let Some(capacity) = &self.capacity else { return false };
 
@@ -50,7 +54,8 @@ impl EventObservation {
             && self.capacity.as_ref().is_some_and(|capacity| capacity.exit.is_some())
     }
 
-    /// Returns the setting that accepts any loss at this event, if there is one.
+    /// Returns the Redis setting that makes any loss of data acceptable in this event, if there is
+    /// one.
     pub(super) fn setting_that_drops_data(&self) -> Option<String> {
         let capacity = self.capacity.as_ref()?;
         let config = &self.shards.first()?.config;
@@ -138,17 +143,20 @@ impl EventVerdict {
         let Some(limit) = capacity.memory_limit_bytes else { return };
         let peak = capacity.peak_memory_bytes.unwrap_or(0);
 
-        let is_certain = capacity.maxmemory_bytes.is_none_or(|maxmemory| maxmemory >= limit);
-        if is_certain || peak > limit {
+        // Without a `maxmemory` below the container's limit, nothing stops Redis before that limit.
+        let is_kill_certain = capacity.maxmemory_bytes.is_none_or(|maxmemory| maxmemory >= limit);
+        if is_kill_certain || peak > limit {
             let text = format!(
                 "a sample of {} predicts a peak of {}",
                 format_size(capacity.data_bytes),
                 format_size(peak)
             );
-            self.report_limit(CapacityLimit::Memory, error_or_warning(is_certain), text);
+            self.report_limit(CapacityLimit::Memory, error_or_warning(is_kill_certain), text);
         }
     }
 
+    /// Reports a claim that is too small for the data, and a liveness probe that fails on a full
+    /// volume.
     fn check_volume(&mut self, observation: &EventObservation, capacity: &Capacity) {
         let data_fits = capacity.peak_disk_bytes.is_some();
         if !data_fits && let Some(claim_bytes) = capacity.claim_bytes {
@@ -204,6 +212,7 @@ impl EventVerdict {
         }
     }
 
+    /// Reports a Service that sent writes to a Redis that was still loading its data.
     fn check_readiness_while_loading(
         &mut self,
         observation: &EventObservation,

@@ -1,7 +1,12 @@
 //! Judges an observation: finds the symptoms, and decides the fate of the data.
 //!
+//! An *observation* is everything that a run recorded while it injected an *event*, such as
+//! `pod-deleted`. The *fate* says whether the data was kept or lost. A *shard* is one master with
+//! its data. A *view* is the result of one poll, and its *members* are the Redis and Sentinel
+//! containers.
+//!
 //! The checker is a pure function, so it can be tested with recorded observations. It reports only
-//! what went wrong and how much that matters. The rules find the causes later.
+//! what went wrong and how much that matters. The module `rules` finds the causes later.
 
 mod capacity;
 pub(crate) mod listening;
@@ -23,8 +28,9 @@ use std::{collections::BTreeMap, ops::Range};
 /// The start of the message for a result that is worthless because the machine stalled.
 pub(crate) const STALLED: &str = "the machine stalled";
 
+/// Returns the verdict on an observation.
 pub(crate) fn check(observation: &EventObservation) -> EventVerdict {
-    let mut checked = EventVerdict {
+    let mut verdict = EventVerdict {
         fate: Fate::NotTried,
         pods: BTreeMap::new(),
         acknowledged: observation.shards.iter().map(|shard| shard.acknowledged).sum(),
@@ -40,28 +46,29 @@ pub(crate) fn check(observation: &EventObservation) -> EventVerdict {
 
     // An upgrade starts with the old manifests, and is not blamed for their problems.
     if !observation.is_upgrade() {
-        checked.check_startup(observation);
-        checked.check_cluster_formation(observation);
+        verdict.check_startup(observation);
+        verdict.check_cluster_formation(observation);
     }
-    checked.check_left_out_containers(observation);
-    checked.check_services(observation);
+    verdict.check_left_out_containers(observation);
+    verdict.check_services(observation);
 
     if let Some(after) = &observation.after {
         match observation.event {
             Some(_) if observation.skipped.is_some() => {}
-            Some(event) => checked.check_event(observation, event, after),
-            // A procedure is not an event, so nothing says which writes must survive it.
-            None => checked.check_recovery(observation, after, &after.problems),
+            Some(event) => verdict.check_event(observation, event, after),
+            // The fault came from a runbook's script or the like. Without an event, nothing says
+            // which writes must survive, so only the recovery is checked.
+            None => verdict.check_recovery(observation, after, &after.problems),
         }
     }
-    checked.check_rollout(observation);
+    verdict.check_rollout(observation);
     if let Some(upgrade) = &observation.upgrade {
-        checked.check_upgrade(upgrade);
+        verdict.check_upgrade(upgrade);
     }
 
-    checked.fate = checked.pods.values().copied().max().unwrap_or(Fate::NotTried);
-    checked.withhold_unreliable_verdict(observation);
-    checked
+    verdict.fate = verdict.pods.values().copied().max().unwrap_or(Fate::NotTried);
+    verdict.withhold_unreliable_verdict(observation);
+    verdict
 }
 
 fn error_or_warning(is_error: bool) -> Severity {
@@ -77,6 +84,7 @@ impl SymptomKind {
     pub(crate) fn depends_on_time(&self) -> bool {
         match self {
             Self::Unhealthy(problem) | Self::NotRecovered(problem) => {
+                // The kinds before `NotReady` are about pods that cannot start at all.
                 problem.kind >= ProblemKind::NotReady
             }
             Self::LostInFlight { .. } | Self::NotPromoted { .. } => true,
@@ -103,16 +111,16 @@ impl EventVerdict {
         view: &HealthView,
         problem: &HealthProblem,
     ) {
-        let tested: Vec<&Member> = view
+        let tested_members: Vec<&Member> = view
             .members
             .iter()
             .filter(|member| !member.is_sentinel && member.workload == observation.workload)
             .collect();
-        let is_down = tested
+        let is_down = tested_members
             .iter()
             .filter(|member| member.pod == problem.pod && member.container == problem.container)
             .any(|member| !member.answers() || !member.ready);
-        let never_had_pods = tested.is_empty() && observation.faults.is_empty();
+        let never_had_pods = tested_members.is_empty() && observation.faults.is_empty();
 
         if problem.kind.is_pod_problem() && is_down {
             self.worsen_fate(&problem.pod, Fate::NeverStarts);
@@ -134,10 +142,10 @@ impl EventVerdict {
             self.report(SymptomKind::Unhealthy(problem.clone()), Severity::Error, problem.text);
         }
 
-        for (start, early) in observation.early_starts.iter().enumerate() {
-            let severity = error_or_warning(early.is_applied_with_redis);
-            let text = format!("{} failed at its first start", early.workload);
-            self.report(SymptomKind::StartedEarly { start }, severity, text);
+        for (index, early_start) in observation.early_starts.iter().enumerate() {
+            let severity = error_or_warning(early_start.is_applied_with_redis);
+            let text = format!("{} failed at its first start", early_start.workload);
+            self.report(SymptomKind::StartedEarly { start: index }, severity, text);
         }
     }
 
@@ -156,25 +164,25 @@ impl EventVerdict {
         if !observation.before.problems.is_empty() {
             return;
         }
-        for (node, workload) in observation.outside_cluster.iter().enumerate() {
+        for (index, workload) in observation.outside_cluster.iter().enumerate() {
             let text = format!("{workload} is not in the Cluster");
-            self.report(SymptomKind::OutsideCluster { node }, Severity::Untested, text);
+            self.report(SymptomKind::OutsideCluster { node: index }, Severity::Untested, text);
         }
     }
 
     fn check_left_out_containers(&mut self, observation: &EventObservation) {
-        for (part, (workload, container, image)) in observation.left_out.iter().enumerate() {
+        for (index, (workload, container, image)) in observation.left_out.iter().enumerate() {
             let text = format!(
                 "container {container} of {workload} was not tested: the image {image} is not \
                  available"
             );
-            self.report(SymptomKind::LeftOut { part }, Severity::Untested, text);
+            self.report(SymptomKind::LeftOut { part: index }, Severity::Untested, text);
         }
     }
 
     /// Reports Services that send writers to replicas.
     fn check_services(&mut self, observation: &EventObservation) {
-        for (sample, service) in observation.services.iter().enumerate() {
+        for (index, service) in observation.services.iter().enumerate() {
             if service.read_only == 0 {
                 continue;
             }
@@ -184,7 +192,7 @@ impl EventVerdict {
                 service.read_only, service.connections, service.service
             );
             let severity = error_or_warning(service.application.is_some());
-            self.report(SymptomKind::ReadOnlyService { sample }, severity, text);
+            self.report(SymptomKind::ReadOnlyService { sample: index }, severity, text);
         }
     }
 
@@ -204,17 +212,19 @@ impl EventVerdict {
 
         let fault_count = observation.faults.len();
         let outages: Option<Vec<u64>> =
-            (0..fault_count).map(|fault| observation.down_ms(fault)).collect();
+            (0..fault_count).map(|index| observation.down_ms(index)).collect();
         self.down_ms = outages.and_then(|outages| outages.into_iter().max());
-        self.failovers = (0..fault_count).filter_map(|fault| observation.failover(fault)).collect();
+        self.failovers = (0..fault_count).filter_map(|index| observation.failover(index)).collect();
     }
 
+    /// Reports each fault after which no replica took over, a Sentinel lacked a majority, or
+    /// clients did not switch to the new master.
     fn check_elections(&mut self, observation: &EventObservation, event: Event) {
         for (index, fault) in observation.faults.iter().enumerate() {
             let Some(election) = &fault.election else { continue };
 
-            // Several pods share a node by the scheduler's choice, which another cluster may make
-            // differently.
+            // If a fault hit several pods because they shared a node, that was the scheduler's
+            // choice. The user's cluster may place them differently.
             let is_independent_of_scheduler =
                 fault.pods.len() == 1 || event.spec().needs == EventNeeds::Replicas;
             let severity =
@@ -287,30 +297,33 @@ impl EventVerdict {
     }
 
     /// Reports lost writes. The loss is an error if it breaks a guarantee.
-    fn report_loss(&mut self, shard: usize, read_back: &ReadBack, guarantee: Option<String>) {
+    fn report_loss(&mut self, shard_index: usize, read_back: &ReadBack, guarantee: Option<String>) {
         let severity = error_or_warning(guarantee.is_some());
         let text = match guarantee {
             Some(guarantee) => format!("{guarantee}, and yet: {}", read_back.summary),
             None => read_back.summary.clone(),
         };
-        self.report(SymptomKind::Lost { shard }, severity, text);
+        self.report(SymptomKind::Lost { shard: shard_index }, severity, text);
         self.lost += read_back.lost;
     }
 
     fn check_rollout(&mut self, observation: &EventObservation) {
         let Some(reason) = &observation.stuck_rollout else { return };
 
-        // An upgrade is judged by its data, and the user's cluster may have a node for the new pod.
+        // It is only a warning in an upgrade, which is judged by its data, and in a skipped event,
+        // because the user's cluster may have a node for the new pod.
         let severity = error_or_warning(!observation.is_upgrade() && observation.skipped.is_none());
         let text = format!("the rollout does not finish: {reason}");
         self.report(SymptomKind::StuckRollout, severity, text);
     }
 
+    /// Reports refused updates, an upgrade that ran the same version twice, and a rollback that
+    /// fails.
     fn check_upgrade(&mut self, upgrade: &Upgrade) {
-        for (update, refused) in upgrade.refused.iter().enumerate() {
+        for (index, refused) in upgrade.refused.iter().enumerate() {
             let severity = error_or_warning(!refused.depends_on_cluster);
             let text = format!("{} is refused: {}", refused.object, refused.reason);
-            self.report(SymptomKind::Refused { update }, severity, text);
+            self.report(SymptomKind::Refused { update: index }, severity, text);
         }
 
         if let Some(version) = &upgrade.one_program {
@@ -373,7 +386,7 @@ fn startup_severity(observation: &EventObservation, problem: &HealthProblem) -> 
 fn unformed_cluster_severity(observation: &EventObservation) -> Severity {
     let Some((_, log)) = &observation.failed_job else { return Severity::Warning };
 
-    // The stand-in for the Job's image may lack a tool.
+    // If the Job's image is not available, local programs run in its place, and may lack a tool.
     let may_lack_tool = log.lines.is_empty() || log.lacks_program();
     let may_need_more_time = observation.failed_job_exit.is_none() && log.last_error().is_none();
     if may_lack_tool || may_need_more_time { Severity::Untested } else { Severity::Error }
@@ -425,8 +438,8 @@ impl EventObservation {
     }
 
     /// Returns the problems that the new manifests of an upgrade have from their start, and that
-    /// the old ones did not have. The wait for recovery misses them, because it takes that start
-    /// for the healthy state.
+    /// the old ones did not have. The wait for recovery misses these problems, because it takes the
+    /// state at that start as the healthy one.
     fn problems_from_upgrade(&self, after: &SettledState) -> Vec<HealthProblem> {
         if !self.is_upgrade() {
             return Vec::new();
@@ -463,6 +476,7 @@ impl EventObservation {
         after.view.masters().map(|(member, _)| member).collect()
     }
 
+    /// Whether any fault hit this pod.
     fn was_hit(&self, pod: &str) -> bool {
         self.faults.iter().flat_map(|fault| &fault.pods).any(|victim| victim == pod)
     }
@@ -477,18 +491,18 @@ impl EventObservation {
     /// Returns the pod under which the shard's fate is listed. That is the master, unless the
     /// workload under test has only replicas: then it is one of its pods that a fault hit.
     fn listed_pod<'o>(&'o self, shard: &'o ShardRecord) -> &'o str {
-        let tested: Vec<&Member> = self
+        let tested_members: Vec<&Member> = self
             .before
             .view
             .redis()
             .map(|(member, _)| member)
             .filter(|member| member.workload == self.workload)
             .collect();
-        if tested.iter().any(|member| member.pod == shard.pod) {
+        if tested_members.iter().any(|member| member.pod == shard.pod) {
             return &shard.pod;
         }
 
-        match tested.into_iter().find(|member| self.was_hit(&member.pod)) {
+        match tested_members.into_iter().find(|member| self.was_hit(&member.pod)) {
             Some(member) => &member.pod,
             None => &shard.pod,
         }
@@ -546,9 +560,9 @@ impl EventObservation {
     }
 
     /// Returns the period from the fault with this index until the next fault.
-    fn fault_window(&self, fault: usize) -> Range<u64> {
-        let end_ms = self.faults.get(fault + 1).map_or(u64::MAX, |next| next.at_ms);
-        self.faults[fault].at_ms..end_ms
+    fn fault_window(&self, fault_index: usize) -> Range<u64> {
+        let end_ms = self.faults.get(fault_index + 1).map_or(u64::MAX, |next| next.at_ms);
+        self.faults[fault_index].at_ms..end_ms
     }
 
     /// Returns the first view in which a shard had two writable masters for a while. Returns `None`
@@ -562,49 +576,52 @@ impl EventObservation {
             return None;
         }
 
-        let shards = self.before.view.masters().count();
-        self.views.iter().find(|view| view.has_two_masters(shards))
+        let shard_count = self.before.view.masters().count();
+        self.views.iter().find(|view| view.has_two_masters(shard_count))
     }
 
-    fn had_two_masters(&self, fault: usize) -> bool {
-        let shards = self.before.view.masters().count();
+    /// Whether a shard had two writable masters at any poll between this fault and the next.
+    fn had_two_masters(&self, fault_index: usize) -> bool {
+        let shard_count = self.before.view.masters().count();
         self.views.iter().any(|view| {
-            self.fault_window(fault).contains(&view.at_ms) && view.has_two_masters(shards)
+            self.fault_window(fault_index).contains(&view.at_ms)
+                && view.has_two_masters(shard_count)
         })
     }
 
     /// Returns the pod of a surviving Sentinel that counts dead ones, and so needs more votes than
     /// there are Sentinels left.
     fn sentinel_without_majority(&self, fault: &InjectedFault) -> Option<String> {
-        let before = self.view_before(fault)?;
-        let during = &fault.election.as_ref()?.view;
+        let view_before = self.view_before(fault)?;
+        let view_during = &fault.election.as_ref()?.view;
 
-        let deployed = self.before.view.sentinels().count() as u64;
-        let mut surviving: u64 = 0;
-        for (sentinel, _) in before.sentinels() {
-            let still_answers = during.sentinels().any(|(member, _)| member.pod == sentinel.pod);
+        let deployed_count = self.before.view.sentinels().count() as u64;
+        let mut surviving_count: u64 = 0;
+        for (sentinel, _) in view_before.sentinels() {
+            let still_answers =
+                view_during.sentinels().any(|(member, _)| member.pod == sentinel.pod);
             if still_answers || !fault.pods.contains(&sentinel.pod) {
-                surviving += 1;
+                surviving_count += 1;
             }
         }
 
-        let (sentinel, _) = during.monitors().find(|(_, monitor)| {
-            monitor.other_sentinels >= deployed && monitor.votes_needed() > surviving
+        let (sentinel, _) = view_during.monitors().find(|(_, monitor)| {
+            monitor.other_sentinels >= deployed_count && monitor.votes_needed() > surviving_count
         })?;
         Some(sentinel.pod.clone())
     }
 
     /// Describes the failover after the fault with this index. Returns `None` if the master kept
     /// its role and the run did not wait for another one.
-    fn failover(&self, index: usize) -> Option<Failover> {
-        let fault = &self.faults[index];
+    fn failover(&self, fault_index: usize) -> Option<Failover> {
+        let fault = &self.faults[fault_index];
         let before = self.view_before(fault)?;
-        let end = self.last_view_until(self.fault_window(index).end)?;
+        let view_at_end = self.last_view_until(self.fault_window(fault_index).end)?;
         let (old_master, _) = before.masters().find(|(member, _)| member.pod == fault.master)?;
 
         let old_replicas: Vec<&Member> =
             before.replicas_of(old_master).map(|(replica, _)| replica).collect();
-        let successor = end
+        let successor = view_at_end
             .masters()
             .map(|(master, _)| master)
             .find(|master| old_replicas.iter().any(|replica| replica.pod == master.pod));
@@ -617,18 +634,19 @@ impl EventObservation {
             .shards
             .iter()
             .flat_map(|shard| self.losses(shard))
-            .filter(|loss| loss.fault == index)
+            .filter(|loss| loss.fault == fault_index)
             .map(|loss| loss.writes.count)
             .sum();
         Some(Failover {
             fault: fault.what.clone(),
             old_master: old_master.pod.clone(),
             new_master,
-            down_ms: self.down_ms(index),
+            down_ms: self.down_ms(fault_index),
             lost,
-            two_masters: self.had_two_masters(index),
-            rejoined: successor
-                .is_some_and(|master| end.replicas_of(master).count() >= old_replicas.len()),
+            two_masters: self.had_two_masters(fault_index),
+            rejoined: successor.is_some_and(|master| {
+                view_at_end.replicas_of(master).count() >= old_replicas.len()
+            }),
         })
     }
 

@@ -3,6 +3,10 @@
 //!
 //! Any step can end a pod: a runbook, a command, or a variant of the manifests. So the pods are
 //! polled while the step runs, and the effect goes into the fault record that later checks read.
+//!
+//! The *run* is the `SurvivalRun` that polls Redis and writes test data; a scenario may have none.
+//! An *operation* is a step that is run for its effect, such as a runbook. A `Property` is a fact
+//! that a step function declares about itself, such as "it only lets time pass".
 
 use super::{
     pods::PodWatch,
@@ -44,17 +48,19 @@ pub(in crate::scenario::steps) async fn run_step(
     step: &gherkin::Step,
     call: impl AsyncFnOnce(&mut World) -> StepResult,
 ) -> StepResult {
-    let index = world.step;
-    let role = world.stage.case.scenario.steps.with_roles().nth(index).map(|(_, role)| role);
+    let step_index = world.step;
+    let steps = &world.stage.case.scenario.steps;
+    let step_type = steps.with_roles().nth(step_index).map(|(_, step_type)| step_type);
+    // A passive step only waits, or only saves a part of the last response under a name.
     let is_passive = Property::OnlyWaits.applies_to(step) || Property::KeepsAnswer.applies_to(step);
-    if role == Some(StepType::When) && !is_passive {
+    if step_type == Some(StepType::When) && !is_passive {
         record::current(world).started = Some(Instant::now());
     }
 
     Box::pin(super::retried::record_crash_counts(world)).await;
     let result = watch_step(world, step, call).await;
     if result.is_err() {
-        world.fault.records.entry(index).or_default().has_failed = true;
+        world.fault.records.entry(step_index).or_default().has_failed = true;
     }
     result
 }
@@ -65,8 +71,9 @@ async fn watch_step(
     step: &gherkin::Step,
     call: impl AsyncFnOnce(&mut World) -> StepResult,
 ) -> StepResult {
-    // The engine itself watches an event of `verify PATH`.
-    let is_watched = world.stage.applied().is_ok()
+    // A scenario of `verify PATH` is tagged with its event, which the run itself watches.
+    let has_applied_manifests = world.stage.applied().is_ok();
+    let is_watched = has_applied_manifests
         && world.stage.case.tagged_event().is_none()
         && !world.has_only_files();
     let target = match world.stage.existing_target() {
@@ -74,20 +81,23 @@ async fn watch_step(
         _ => return call(world).await,
     };
 
-    let index = world.step;
+    let step_index = world.step;
     Box::pin(prepare_step(world, step)).await?;
 
-    let mut pods = None;
+    let mut pod_watch = None;
     if may_end_pods(step) {
-        let stopped = world.fault.stopped.keys().cloned().collect();
-        pods = Some(PodWatch::start(target.as_ref(), world.stage.set()?.as_ref(), stopped).await?);
+        let stopped_workloads = world.fault.stopped.keys().cloned().collect();
+        let manifests = world.stage.set()?;
+        pod_watch = Some(PodWatch::start(target.as_ref(), &manifests, stopped_workloads).await?);
     }
 
+    // `watched(drop, …)` discards the progress reports of the polling, so that only the step's own
+    // waits are reported.
     let evidence = world.evidence().clone();
     let result = tokio::select! {
         biased;
         result = call(world) => result,
-        never = watched(drop, poll_pods(pods.as_mut(), target.as_ref(), &evidence)) => {
+        never = watched(drop, poll_pods(pod_watch.as_mut(), target.as_ref(), &evidence)) => {
             match never {}
         }
     };
@@ -99,24 +109,26 @@ async fn watch_step(
     if step.ty == StepType::Then
         && let Some(record) = world.fault.last_redis_record()
     {
-        record.checked_by.get_or_insert(index);
+        record.checked_by.get_or_insert(step_index);
     }
-    if let Some(mut pods) = pods {
-        log_failed_poll(&evidence, pods.poll(target.as_ref()).await);
-        record_pods(world, index, pods, Property::InjectsFault.applies_to(step));
+    if let Some(mut pod_watch) = pod_watch {
+        log_failed_poll(&evidence, pod_watch.poll(target.as_ref()).await);
+        let injects_fault = Property::InjectsFault.applies_to(step);
+        record_pods(world, step_index, pod_watch, injects_fault);
     }
     result
 }
 
-/// Waits for earlier rollouts, and takes the poll of Redis with which the effect of the step is
-/// compared.
+/// Waits for the rollouts of earlier steps. If the step applies manifests or has no built-in step
+/// function, this also polls Redis, so that the step's effect can be compared with that poll.
 async fn prepare_step(world: &mut World, step: &gherkin::Step) -> StepResult {
     record::update(world);
     if !runs_during_rollout(world, step) {
         let has_waited = await_rollouts(world).await?;
         let has_new_pods = has_waited && world.fault.stuck_rollout.is_none();
         if Property::InjectsFault.applies_to(step) && has_new_pods && world.engine.run.is_some() {
-            world.run().await?.await_goal(WaitGoal::Recovered, None).await?;
+            let time_limit = None;
+            world.run().await?.await_goal(WaitGoal::Recovered, time_limit).await?;
         }
     }
 
@@ -124,22 +136,23 @@ async fn prepare_step(world: &mut World, step: &gherkin::Step) -> StepResult {
         prepare_operation(world).await?;
     }
 
-    let is_own_action = step.ty == StepType::When && !has_step_function(step);
-    if is_own_action || Property::AppliesManifests.applies_to(step) {
+    let is_custom_action = step.ty == StepType::When && !has_step_function(step);
+    if is_custom_action || Property::AppliesManifests.applies_to(step) {
         poll_redis(world).await;
         watch_redis(world, &step.value);
     }
     Ok(())
 }
 
+/// Whether the pods must be polled while the step runs, because it may end one of them.
 fn may_end_pods(step: &gherkin::Step) -> bool {
     use Property::{
         DisturbsCluster, KeepsAnswer, OnlyWaits, RunsRunbook, SendsHttpRequest, SendsRedisCommand,
         SendsRequest,
     };
 
-    // The run sees the effect of a Redis command itself. A fault of the cluster may take its API
-    // server away.
+    // The run itself sees the effect of a Redis command. A step that disturbs the Kubernetes
+    // cluster may take the API server away.
     let unwatched = [KeepsAnswer, OnlyWaits, SendsRedisCommand, SendsHttpRequest, DisturbsCluster];
     if unwatched.iter().any(|property| property.applies_to(step)) {
         return false;
@@ -147,41 +160,43 @@ fn may_end_pods(step: &gherkin::Step) -> bool {
     step.ty == StepType::When || RunsRunbook.applies_to(step) || SendsRequest.applies_to(step)
 }
 
-/// Whether the step may be about a rollout itself: it waits, changes the rollout, or checks
-/// something over time.
+/// Whether the step must start without waiting for the rollouts of earlier steps. That is so if it
+/// may be about such a rollout: it waits, changes the rollout, or checks something over time.
 fn runs_during_rollout(world: &World, step: &gherkin::Step) -> bool {
     use Property::{AppliesManifests, Heals, OnlyWaits, RunsDocString, RunsRunbook, SendsRequest};
 
-    let about_rollouts = [OnlyWaits, Heals, AppliesManifests, RunsDocString, RunsRunbook];
-    if about_rollouts.iter().any(|property| property.applies_to(step)) {
+    let rollout_properties = [OnlyWaits, Heals, AppliesManifests, RunsDocString, RunsRunbook];
+    if rollout_properties.iter().any(|property| property.applies_to(step)) {
         return true;
     }
 
-    // The check of a request is the step after it.
+    // If this step sends a request, the next step is the one that checks the response.
     let check = if SendsRequest.applies_to(step) {
         world.stage.case.scenario.steps.get(world.step + 1)
     } else {
         Some(step)
     };
+    // A check that waits ends with "within …" or "for …".
     check
         .and_then(|check| StepCheck::from_step_text(&check.value))
         .is_some_and(|check| check.wait != Wait::No)
 }
 
 /// Stores the watched pods in the record of the step, and notes whether Redis was hit.
-fn record_pods(world: &mut World, step: usize, pods: PodWatch, is_injected: bool) {
-    let redis = world.stage.redis().ok().map(|redis| redis.workload);
-    let has_redis_lost_pods = pods.outages().keys().any(|key| Some(key) == redis.as_ref());
+fn record_pods(world: &mut World, step_index: usize, pods: PodWatch, injects_fault: bool) {
+    let redis_workload = world.stage.redis().ok().map(|redis| redis.workload);
+    let has_redis_lost_pods = pods.outages().keys().any(|key| Some(key) == redis_workload.as_ref());
     let has_no_run = world.engine.run.is_none();
 
-    let record = world.fault.records.entry(step).or_default();
-    let is_unknown_to_run = record.began.is_some() && (is_injected || has_no_run);
+    let record = world.fault.records.entry(step_index).or_default();
+    let is_unknown_to_run = record.began.is_some() && (injects_fault || has_no_run);
     if has_redis_lost_pods && is_unknown_to_run {
         record.on_redis = RedisImpact::Hit;
     }
 
-    // A built-in fault or healing waits for as much as its step says.
-    record.is_rolled_out = is_injected || (record.is_healing && !record.is_operation);
+    // A built-in step that injects or heals a fault does all the waiting that its text states, so
+    // later steps do not wait for its rollout.
+    record.is_rolled_out = injects_fault || (record.is_healing && !record.is_operation);
     record.pods = pods;
 }
 
@@ -198,16 +213,18 @@ async fn poll_pods(
     }
 }
 
-/// A step may change the login or restart a node. A poll that fails meanwhile leaves a gap, and the
-/// next check polls again.
-fn log_failed_poll<T>(evidence: &Evidence, polled: Result<T, impl Display>) {
-    if let Err(error) = polled {
+/// Writes the error of a failed poll to the timeline, and does not fail the step.
+///
+/// A step may change the login or restart a node. A poll that fails meanwhile only leaves a gap,
+/// and the next check polls again.
+fn log_failed_poll<T>(evidence: &Evidence, poll_result: Result<T, impl Display>) {
+    if let Err(error) = poll_result {
         evidence.timeline("poll", json!({ "error": error.to_string() }));
     }
 }
 
-/// Prepares for an operation, which is a step that is run for its effect, such as a runbook. Later
-/// checks need the listeners and the writes from before it.
+/// Marks the current step as an operation, and records what later checks need from before it: the
+/// applications that listen to Redis, and the writes.
 pub(in crate::scenario::steps) async fn prepare_operation(world: &mut World) -> StepResult {
     mark_operation(world);
     if world.engine.run.is_none() {
@@ -223,10 +240,12 @@ pub(in crate::scenario::steps) async fn prepare_operation(world: &mut World) -> 
     Ok(run.prepare_fault(None).await?)
 }
 
+/// Marks the current step as an operation in its fault record.
 pub(in crate::scenario::steps) fn mark_operation(world: &mut World) {
     record::current(world).is_operation = true;
 }
 
+/// Polls Redis once, if the scenario has a run.
 pub(in crate::scenario::steps) async fn poll_redis(world: &World) {
     if let Some(run) = &world.engine.run {
         log_failed_poll(world.evidence(), run.poll().await);
@@ -234,7 +253,7 @@ pub(in crate::scenario::steps) async fn poll_redis(world: &World) {
 }
 
 /// Records that the current step acts now. Any difference from the last poll counts as its effect.
-pub(in crate::scenario::steps) fn watch_redis(world: &mut World, action: &str) {
+pub(in crate::scenario::steps) fn watch_redis(world: &mut World, description: &str) {
     record::update(world);
     record::current(world).acted = Some(Instant::now());
     let Some(run) = world.engine.run.clone() else { return };
@@ -246,7 +265,8 @@ pub(in crate::scenario::steps) fn watch_redis(world: &mut World, action: &str) {
 
     let step = world.stage.case.scenario.steps.get(world.step);
     let is_command = step.is_some_and(|step| Property::SendsRedisCommand.applies_to(step));
-    tracker::watch_action(&run, world.step, action, is_operation || !is_command);
+    let may_intend_restart = is_operation || !is_command;
+    tracker::watch_action(&run, world.step, description, may_intend_restart);
 }
 
 /// Whether a `Then` has followed the last fault of Redis.
@@ -265,8 +285,9 @@ impl RedisPoller {
         Self { run: world.engine.run.clone(), evidence: world.evidence().clone() }
     }
 
-    /// Returns a poller that does nothing if the recovery from a fault has been seen, unless the
-    /// step is an operation. Its connections would change what other requests count.
+    /// Like [`Self::new`], but the poller does nothing if Redis has already recovered from a fault
+    /// and the current step is not an operation. Otherwise the poller's connections would change
+    /// the numbers that other requests count.
     pub(in crate::scenario::steps) fn until_recovery(world: &World) -> Self {
         let mut poller = Self::new(world);
         let is_operation =
@@ -312,26 +333,26 @@ pub(in crate::scenario::steps) async fn updated_run(
 
 /// Waits until the pods have gone that earlier steps replace. Returns whether any were left.
 pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> StepResult<bool> {
-    let steps: Vec<usize> = world
+    let unfinished_steps: Vec<usize> = world
         .fault
         .records
         .range(..world.step)
         .filter(|(_, record)| !record.is_rolled_out)
-        .map(|(step, _)| *step)
+        .map(|(step_index, _)| *step_index)
         .collect();
 
     let mut has_waited = false;
-    for step in steps {
-        let record = world.fault.records.entry(step).or_default();
+    for step_index in unfinished_steps {
+        let record = world.fault.records.entry(step_index).or_default();
         record.is_rolled_out = true;
         if record.pods.is_empty() {
             continue;
         }
 
         let mut pods = std::mem::take(&mut record.pods);
-        let waited = Box::pin(await_rollout(world, &mut pods)).await;
-        world.fault.records.entry(step).or_default().pods = pods;
-        has_waited |= waited?;
+        let wait_result = Box::pin(await_rollout(world, &mut pods)).await;
+        world.fault.records.entry(step_index).or_default().pods = pods;
+        has_waited |= wait_result?;
     }
 
     record::update(world);
@@ -346,13 +367,14 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> StepResult<boo
         return Ok(false);
     }
     if world.engine.run.is_some() {
-        // The run takes over the new manifests, which may have another login.
+        // Fetching the run switches it to the new manifests, which may have another login.
         world.run().await?;
     }
 
-    let mut last = LastRolloutProgress { progress: (0, 0), seen_at: Instant::now() };
-    let waiting =
-        poll(POLL_INTERVAL, async || poll_rollout(world, target.as_ref(), pods, &mut last).await);
+    let mut last_progress = LastRolloutProgress { progress: (0, 0), seen_at: Instant::now() };
+    let waiting = poll(POLL_INTERVAL, async || {
+        poll_rollout(world, target.as_ref(), pods, &mut last_progress).await
+    });
     world.fault.stuck_rollout = RedisPoller::new(world).during(waiting).await?;
     Ok(true)
 }
@@ -370,23 +392,24 @@ async fn poll_rollout(
     world: &World,
     target: &dyn Target,
     pods: &mut PodWatch,
-    last: &mut LastRolloutProgress,
+    last_progress: &mut LastRolloutProgress,
 ) -> StepResult<Poll<Option<String>>> {
     let Some(rollout) = pods.rollout(target).await? else {
         return Ok(Poll::Ready(None));
     };
-    if rollout.progress != last.progress {
-        *last = LastRolloutProgress { progress: rollout.progress, seen_at: Instant::now() };
+    if rollout.progress != last_progress.progress {
+        *last_progress =
+            LastRolloutProgress { progress: rollout.progress, seen_at: Instant::now() };
     }
 
     let subject = format!("the rollout of {}", rollout.workload);
     let timeout = time_for_a_pod(world, &rollout.workload)?;
-    let time_left = timeout.saturating_sub(last.seen_at.elapsed());
+    let time_left = timeout.saturating_sub(last_progress.seen_at.elapsed());
     if let Some(obstacle) = rollout.obstacle {
         return Ok(Poll::Ready(Some(format!("{subject} does not finish: {obstacle}"))));
     }
     if time_left.is_zero() {
-        let seconds = last.seen_at.elapsed().as_secs();
+        let seconds = last_progress.seen_at.elapsed().as_secs();
         return Ok(Poll::Ready(Some(format!("{subject} has replaced no pod for {seconds} s"))));
     }
     Ok(Poll::Pending(subject, time_left))
@@ -394,8 +417,8 @@ async fn poll_rollout(
 
 /// How long the manifests let a pod of this workload take to stop and to start.
 fn time_for_a_pod(world: &World, key: &ObjectKey) -> StepResult<Duration> {
-    let set = world.stage.set()?;
-    let Some(workload) = set.get(key).and_then(Workload::of) else {
+    let manifests = world.stage.set()?;
+    let Some(workload) = manifests.get(key).and_then(Workload::of) else {
         return Ok(world.stage.default_timeout());
     };
     let grace =
@@ -403,8 +426,8 @@ fn time_for_a_pod(world: &World, key: &ObjectKey) -> StepResult<Duration> {
     Ok(world.stage.default_timeout() + start_time(&workload) + grace)
 }
 
-/// Polls the pods of each operation, and returns why old ones still run. `None` if no rollout is
-/// left.
+/// Polls the pods of each operation, and returns why old pods still run. Returns `None` if every
+/// rollout has finished.
 pub(super) async fn unfinished_rollout(world: &mut World) -> StepResult<Option<String>> {
     let Some(target) = world.stage.existing_target().map(Arc::clone) else { return Ok(None) };
     for record in world.fault.records.values_mut().filter(|record| record.is_operation) {

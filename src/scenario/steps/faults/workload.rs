@@ -1,4 +1,5 @@
-//! Stops an application until the fault is healed.
+//! The fault step that stops an application by scaling its workload to 0, and the function that
+//! starts the workload again when the fault is healed.
 
 use crate::{
     base::wait::Look,
@@ -21,7 +22,7 @@ pub(super) async fn start_stopped_workloads(world: &mut World) -> StepResult {
         scale(world, key, *replicas).await?;
     }
     for key in stopped.keys() {
-        world.stage.ready_pods(key, |_| Ok(true)).await?;
+        world.stage.ready_pods(key, |_any_pod| Ok(true)).await?;
     }
     Ok(())
 }
@@ -37,8 +38,13 @@ declare!(the_workload_is_stopped: InjectsFault, NeedsApplications, Names(1, "wor
 /// stays so until the fault is healed.
 #[when(expr = "the workload {string} is stopped")]
 async fn the_workload_is_stopped(world: &mut World, name: String) -> StepResult {
-    let key = names::workload(world.stage.set()?.as_ref(), &name)?.0.object.key();
-    if world.stage.roles()?.servers().any(|server| server.id.workload == key) {
+    let key = {
+        let manifests = world.stage.set()?;
+        let (workload, _container) = names::workload(manifests.as_ref(), &name)?;
+        workload.object.key()
+    };
+    let runs_redis = world.stage.roles()?.servers().any(|server| server.id.workload == key);
+    if runs_redis {
         return Err(Failure::broken(format!(
             "{key} runs Redis; name it by its role, such as: When the master is stopped"
         )));
@@ -50,15 +56,17 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> StepResult 
              can"
         )));
     }
+    // This fails if no program runs for one of the workload's images.
     world.stage.require_program(&key, &key.name)?;
 
-    let replicas = world.stage.ready_pods(&key, |_| Ok(true)).await?.len() as u64;
+    let replicas = world.stage.ready_pods(&key, |_any_pod| Ok(true)).await?.len() as u64;
     record_fault_start(world, &format!("{name} is stopped"));
     scale(world, &key, 0).await?;
 
     let timeout = 2 * world.stage.default_timeout();
     let poll = async |target: &dyn Target| poll_pods_gone(target, &key).await;
     let gone = world.stage.watch(timeout, format!("the pods of {key} to be gone"), poll).await;
+    // Pods that stay make the step inconclusive. They do not show a defect of the manifests.
     gone.map_err(|failure| failure.undecided_if(Some("the fault did not take effect".into())))?;
 
     world.fault.stopped.insert(key, replicas);
@@ -66,6 +74,6 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> StepResult 
 }
 
 async fn poll_pods_gone(target: &dyn Target, workload: &ObjectKey) -> StepResult<Look<()>> {
-    let left = pods_of(target, workload).await?.len();
-    Ok(if left == 0 { Look::Ready(()) } else { Look::NotYet(format!("{left} are left")) })
+    let pod_count = pods_of(target, workload).await?.len();
+    Ok(if pod_count == 0 { Look::Ready(()) } else { Look::NotYet(format!("{pod_count} are left")) })
 }
