@@ -1,4 +1,10 @@
 //! Rule: a Sentinel, replica or Job works only if it starts after Redis is up.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
 
 use super::{cluster_not_formed, container_does_not_start};
 use crate::{
@@ -56,21 +62,23 @@ const EVIDENCE_LINES: usize = 4;
 
 /// Explains a workload that the run had to start a second time, after Redis.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let SymptomKind::StartedEarly { start } = context.symptom.kind else { return None };
-    let failed_start = &context.observation.early_starts[start];
+    let SymptomKind::StartedEarly { start: start_index } = context.symptom.kind else {
+        return None;
+    };
+    let failed_start = &context.observation.early_starts[start_index];
     let facts = context.facts;
     let mut workloads = facts.set.manifests.workloads();
     let workload =
         workloads.find(|workload| workload.object.key().to_string() == failed_start.workload)?;
 
-    let why = format!(
+    let message = format!(
         "{} failed when it started together with Redis, and worked when the run started it \
          afterwards",
         failed_start.workload
     );
     let redis_cli = facts.set.commands(&workload).into_iter().find(ScriptCommand::is_redis_cli);
     let explanation = facts
-        .warn(why)
+        .warn(message)
         .about(workload.object, &workload.pod_spec())
         .at(redis_cli.map(|command| command.place));
 
@@ -85,7 +93,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 /// Lets a Job wait for its nodes, or gives a Sentinel a default master.
 fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    // These repairs belong to other rules, whose findings have the log in their text.
+    // The repairs are borrowed from two other rules. They expect the log in the finding's text,
+    // while this rule has it in the evidence.
     let finding_with_log = Finding { text: finding.evidence.join(" / "), ..finding.clone() };
     [cluster_not_formed::RULE.repair, container_does_not_start::RULE.repair]
         .into_iter()
@@ -109,28 +118,31 @@ fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Expl
     }
 
     let scripts = facts.scripts(server);
-    let script = scripts
+    let init_script = scripts
         .iter()
         .find(|script| script.is_init && script.start.iter().any(ScriptCommand::is_redis_cli))?;
-    let query = script.start.iter().find(|command| command.is_redis_cli())?;
-    let monitor_command = script
-        .start
-        .iter()
-        .find(|command| !command.is_followed && command.is_given("sentinel monitor"))?;
+    let master_query = init_script.start.iter().find(|command| command.is_redis_cli())?;
+    let monitor_command = init_script.start.iter().find(|command| writes_monitor_line(command))?;
 
     let lines = facts.lines(server);
     let host_may_be_empty = monitor_command
         .variables
         .iter()
-        .any(|name| has_only_runtime_value(script, name) && !may_have_default(&lines, name));
+        .any(|name| has_only_runtime_value(init_script, name) && !may_have_default(&lines, name));
     if !host_may_be_empty {
         return None;
     }
 
-    let why = "Sentinel would not start before Redis is up: its init container asks for the \
+    let message = "Sentinel would not start before Redis is up: its init container asks for the \
                master once, and goes on without an answer";
     let source = FactSource::inferred("both are applied together");
-    Some(Explanation::new(server, why).at(query.place.clone()).rests_on(source))
+    Some(Explanation::new(server, message).at(master_query.place.clone()).rests_on(source))
+}
+
+/// Whether the command itself has the words `sentinel monitor`. The call of a script does not
+/// count, because the commands of that script are listed too.
+fn writes_monitor_line(command: &ScriptCommand) -> bool {
+    !command.is_followed && command.is_given("sentinel monitor")
 }
 
 /// Whether the command lets a script wait, or stop after an error.
@@ -151,7 +163,8 @@ fn is_strict_shell_option(word: &str) -> bool {
 
 /// Whether the script gives the variable exactly one value, which only the running container knows.
 fn has_only_runtime_value(script: &Script, variable: &str) -> bool {
-    // Every assignment is recorded as an `export`, and an unknown value begins with `$`.
+    // The parser of scripts records every assignment as an `export`. A value that it does not know
+    // begins with `$`.
     let values: Vec<&str> = script
         .start
         .iter()

@@ -1,4 +1,10 @@
 //! Rule: the master answers `NOREPLICAS`, because `min-replicas-to-write` is too high.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
+//! that remove the cause.
+//!
+//! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
 
 use crate::{
     manifest::{Edit, FactSource},
@@ -25,35 +31,38 @@ pub(super) const RULE: CauseRule = CauseRule {
 /// Explains writes that got `NOREPLICAS`.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let reply = context.write_error_with_code("NOREPLICAS")?;
-    let why = "the master refuses writes: it has fewer replicas than min-replicas-to-write";
+    let message = "the master refuses writes: it has fewer replicas than min-replicas-to-write";
     let place = context.setting("min-replicas-to-write");
-    Some(context.explain(why).at(place).quote(reply).with_roles(context.view()))
+    Some(context.explain(message).at(place).quote(reply).with_roles(context.view()))
 }
 
 /// Warns if the master requires more replicas than exist, or than remain after a failover.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    let required: u64 = facts.known_setting("min-replicas-to-write", "0")?.parse().ok()?;
+    let default = "0";
+    let required: u64 = facts.known_setting("min-replicas-to-write", default)?.parse().ok()?;
     if required == 0 {
         return None;
     }
 
     let replicas = facts.replica_count()?;
     if required > replicas {
-        let why = format!(
+        let message = format!(
             "the master would refuse all writes: min-replicas-to-write is {required} and there \
              are {replicas} replicas"
         );
         return Some(
-            facts.warn_at_setting("min-replicas-to-write", why).fails(least_certain_source(facts)),
+            facts
+                .warn_at_setting("min-replicas-to-write", message)
+                .fails(least_certain_source(facts)),
         );
     }
 
     if required == replicas && facts.is_watched() {
-        let why = format!(
+        let message = format!(
             "after a failover the master would refuse all writes until the old one returns: \
              min-replicas-to-write is {required} of {replicas} replicas"
         );
-        return Some(facts.warn_at_setting("min-replicas-to-write", why));
+        return Some(facts.warn_at_setting("min-replicas-to-write", message));
     }
     None
 }
@@ -62,19 +71,19 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 /// and that one of them is the master.
 fn least_certain_source(facts: &ManifestFacts<'_>) -> FactSource {
     // The setting has no effect if all pods are replicas of a master in other files.
-    let master_source = FactSource::written_if(
-        facts.known_setting("replicaof", "") == Some(""),
-        "one of these pods is the master",
-    );
+    let has_no_replicaof = facts.known_setting("replicaof", "") == Some("");
+    let master_source = FactSource::written_if(has_no_replicaof, "one of these pods is the master");
+
+    // Of two sources, the greater one is the less certain.
     facts.scale_source(&facts.redis.server).max(facts.start_source()).max(master_source)
 }
 
 /// Lowers `min-replicas-to-write` to one less than the number of replicas.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // With 0, a master that is cut off would keep taking writes.
-    let required = facts.replica_count()?.checked_sub(1)?;
-    if required == 0 {
+    let new_minimum = facts.replica_count()?.checked_sub(1)?;
+    if new_minimum == 0 {
         return None;
     }
-    facts.configure("min-replicas-to-write", &required.to_string())
+    facts.configure("min-replicas-to-write", &new_minimum.to_string())
 }

@@ -1,4 +1,7 @@
 //! Rule: there are fewer than three Sentinels, so the loss of one prevents a failover.
+//!
+//! This is one of the rules that name the cause of a failure. It has only a `check`, which finds
+//! the risk in the manifests alone.
 
 use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
 
@@ -16,16 +19,20 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Warns if the manifests ask for fewer than three Sentinel pods in total. Says nothing if the
+/// number of pods of a Sentinel workload is unknown.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let sentinels = facts.sentinels();
-    let total = sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>()?;
-    if total >= 3 {
+    let sentinel_count =
+        sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>()?;
+    if sentinel_count >= 3 {
         return None;
     }
 
     let server = &sentinels.first()?.server;
-    let why = format!(
-        "the loss of one Sentinel would prevent a failover: the number of Sentinels is {total}"
+    let message = format!(
+        "the loss of one Sentinel would prevent a failover: the number of Sentinels is \
+         {sentinel_count}"
     );
-    Some(Explanation::new(server, why).at(facts.workload_field(server, "/spec/replicas")))
+    Some(Explanation::new(server, message).at(facts.workload_field(server, "/spec/replicas")))
 }

@@ -1,4 +1,8 @@
 //! Rule: a container restarted, and the injected fault was not the reason.
+//!
+//! This is one of the rules that name the cause of a failure. It explains a [`Sign`]: something
+//! suspicious that a test run has seen and that the injected fault does not explain. Here the sign
+//! is a restart. A *hint* is a finding of low severity.
 
 use crate::{
     rules::{
@@ -38,13 +42,16 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
             .at(sign.field(facts, &format!("/{probe}Probe")))
             .fix(fix)
     } else {
+        let is_failed_start_of_other_container =
+            !sign.is_of_redis() && !sign.had_been_up(restarted);
         explain_restart(facts, sign, &format!("it exited with code {exit_code}"))
             .quote(last_line_of_failed_start(sign))
-            .hint_if(!sign.is_of_redis() && !sign.had_been_up(restarted))
+            .hint_if(is_failed_start_of_other_container)
     };
 
     // The probe may have failed only because the test machine stalled.
-    Some(explanation.hint_if(sign.observation.stall.is_some() && failed_probe.is_some()))
+    let has_machine_stalled = sign.observation.stall.is_some();
+    Some(explanation.hint_if(has_machine_stalled && failed_probe.is_some()))
 }
 
 fn explain_restart(facts: &ManifestFacts<'_>, sign: &Sign<'_>, reason: &str) -> Explanation {
@@ -59,6 +66,7 @@ fn last_line_of_failed_start<'o>(sign: &Sign<'o>) -> Option<&'o str> {
     // Only the log of a Redis or Sentinel shows whether it came up.
     sign.server()?;
 
+    // A Redis that has come up logs that it is ready, and a Sentinel logs its ID.
     let log = sign.logs().rfind(|log| !log.has(Logged::Ready) && !log.has(Logged::SentinelId))?;
     log.lines.last().map(String::as_str)
 }

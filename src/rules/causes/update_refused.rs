@@ -1,4 +1,7 @@
 //! Rule: the API server refuses to update an existing object, usually for an immutable field.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen while it upgraded a deployment from the old manifests to the new ones.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},
@@ -15,14 +18,15 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
-/// The end of each advice that replaces a StatefulSet without touching its pods.
+/// How to replace a StatefulSet without touching its pods. Several pieces of advice end with this
+/// text.
 const RECREATE_STATEFUL_SET: &str = "run `kubectl delete --cascade=orphan` on the StatefulSet and \
                                      apply it again. Its pods and claims stay.";
 
 /// Explains an update that was refused during an upgrade.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let SymptomKind::Refused { update } = context.symptom.kind else { return None };
-    let refused = context.observation.upgrade.as_ref()?.refused.get(update)?;
+    let SymptomKind::Refused { update: update_index } = context.symptom.kind else { return None };
+    let refused = context.observation.upgrade.as_ref()?.refused.get(update_index)?;
 
     let explanation = Explanation {
         subject: refused.object.clone(),
@@ -31,6 +35,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     Some(add_advice(explanation, refused))
 }
 
+/// Returns the message of the finding: what the API server has refused.
 fn describe(refused: &RefusedUpdate) -> String {
     let object = &refused.object;
     let field = refused.field.as_deref().unwrap_or_default();
@@ -56,6 +61,7 @@ fn describe(refused: &RefusedUpdate) -> String {
 /// Adds the advice that fits the kind of the object and the refused field.
 fn add_advice(explanation: Explanation, refused: &RefusedUpdate) -> Explanation {
     if refused.depends_on_cluster {
+        // The refusal on the test cluster only predicts one on the user's cluster.
         return explanation.predicted().fix("Check the class with `kubectl get pvc,storageclass`.");
     }
     if refused.reason.contains("spec.updateStrategy.rollingUpdate") {
@@ -71,6 +77,7 @@ fn add_advice(explanation: Explanation, refused: &RefusedUpdate) -> Explanation 
         return explanation.fix("Correct what the API server's message names.");
     }
 
+    // The object is known as text, such as `StatefulSet shop/redis`.
     let kind = refused.object.split(' ').next().unwrap_or_default();
     let keeps_claims = !field.contains("volumeClaimTemplates")
         || field.contains(".metadata.labels")
@@ -90,6 +97,7 @@ fn add_advice(explanation: Explanation, refused: &RefusedUpdate) -> Explanation 
         }
         "Deployment" | "Service" | "Pod" => explanation
             .fix("Keep the old value, or delete the object before the rollout. Keep its claim."),
+        // The rule's usual advice applies, with a warning that it is unsafe for existing data.
         _ => explanation.endangers_data(),
     }
 }

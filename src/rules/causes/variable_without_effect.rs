@@ -1,8 +1,11 @@
 //! Rule: an environment variable is meant to configure Redis, but has no effect.
 //!
-//! There are two cases. `predict` finds variables of other images, such as `REDIS_PASSWORD`, which
-//! the official image ignores. `check` finds settings such as `requirepass ${PASSWORD}` in which
+//! This is one of the rules that name the cause of a failure. It finds two cases, both in the
+//! manifests alone. `predict` finds variables of other images, such as `REDIS_PASSWORD`, which the
+//! official image ignores. `check` finds settings such as `requirepass ${PASSWORD}` in which
 //! nothing expands the variable.
+//!
+//! A [`FactSource`] says how certain a finding is. Its text, if any, is what the finding assumes.
 
 use crate::{
     manifest::{
@@ -55,11 +58,13 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     ignored_variables(facts).iter().filter_map(|ignored| explain_ignored(facts, ignored)).collect()
 }
 
-/// Whether Redis runs the official image, and the manifests show all of its start.
+/// Whether Redis runs the official image, and the manifests show exactly how it is started.
 fn has_known_start(facts: &ManifestFacts<'_>) -> bool {
     facts.redis.server.id.image.is_official() && facts.redis.hidden_start.is_none()
 }
 
+/// Returns the variables of the Redis container that look like a setting, but that nothing passes
+/// on to Redis.
 fn ignored_variables(facts: &ManifestFacts<'_>) -> Vec<IgnoredVariable> {
     let server = &facts.redis.server;
     let Some(container) = facts.container(server) else { return Vec::new() };
@@ -86,11 +91,13 @@ fn ignored_variables(facts: &ManifestFacts<'_>) -> Vec<IgnoredVariable> {
 /// Returns the setting that a variable such as `REDIS_PASSWORD` stands for.
 fn intended_setting(variable: &str) -> Option<&'static str> {
     let suffix = variable.strip_prefix("REDIS_").or_else(|| variable.strip_prefix("VALKEY_"))?;
-    let &(_, setting) = SETTINGS_BY_VARIABLE.iter().find(|(known, _)| *known == suffix)?;
+    let &(_, setting) =
+        SETTINGS_BY_VARIABLE.iter().find(|(known_suffix, _)| *known_suffix == suffix)?;
     Some(setting)
 }
 
-/// Whether Redis may get the setting in another way. ACL users replace `requirepass`.
+/// Whether Redis may get the setting in another way: it is written, or its value cannot be read
+/// from the manifests. ACL users replace `requirepass`.
 fn may_be_configured(config: &Config, setting: &str) -> bool {
     let has_users = config.setting("aclfile").is_some() || config.setting("user").is_some();
     let is_replaced_by_acl = setting == "requirepass" && has_users;
@@ -129,7 +136,7 @@ fn explain_ignored(facts: &ManifestFacts<'_>, ignored: &IgnoredVariable) -> Opti
         None => facts.field(server, "envFrom"),
     };
 
-    let why = format!(
+    let message = format!(
         "Redis may run without {setting}: the official image ignores {name}, and no command or \
          script refers to it"
     );
@@ -138,11 +145,12 @@ fn explain_ignored(facts: &ManifestFacts<'_>, ignored: &IgnoredVariable) -> Opti
     let fix = format!("Pass `--{setting}` to `redis-server`.{caution}");
     Some(Explanation {
         endangers_data: !matches!(setting, "requirepass" | "masterauth" | "port"),
-        ..Explanation::new(server, why).at(place).fix(fix)
+        ..Explanation::new(server, message).at(place).fix(fix)
     })
 }
 
-/// Passes each ignored variable to Redis as an argument.
+/// Returns the edits that pass each ignored variable to Redis as an argument. They are only tried
+/// in memory, to test the rule's advice.
 fn sketch(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // `replicaof` needs the master's address, which none of these variables holds.
     let ignored = ignored_variables(facts);
@@ -175,13 +183,14 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     // A script can edit a file that Compose mounts from the host, but not one from a ConfigMap.
     let may_edit_files = has_script && facts.is_compose(server);
 
-    for (name, setting) in candidates {
+    for (setting_name, setting) in candidates {
         let Some(variable) = referenced_variable(setting, &environment) else { continue };
         let is_in_unedited_file =
             !may_edit_files && config_files.iter().any(|file| file.has_line(&setting.place));
+        // An "open" setting has a part that only the running container knows.
         let is_passed_verbatim = !has_script && !setting.open;
         if is_in_unedited_file || is_passed_verbatim {
-            return Some(explain_placeholder(facts, name, setting, variable));
+            return Some(explain_placeholder(facts, setting_name, setting, variable));
         }
     }
     None
@@ -211,24 +220,26 @@ fn referenced_variable<'s>(setting: &'s Setting, environment: &[Variable]) -> Op
         .find(|name| environment.iter().any(|variable| variable.name == *name))
 }
 
+/// Explains a setting whose value is the unexpanded reference to `variable`.
 fn explain_placeholder(
     facts: &ManifestFacts<'_>,
-    name: &str,
+    setting_name: &str,
     setting: &Setting,
     variable: &str,
 ) -> Explanation {
-    let why = format!(
-        "{name} is the text of a placeholder and not the value of {variable}: Redis fills in no \
-         variable, and no script does"
+    let message = format!(
+        "{setting_name} is the text of a placeholder and not the value of {variable}: Redis \
+         fills in no variable, and no script does"
     );
     let fix = if facts.is_compose(&facts.redis.server) {
         format!(
-            "Pass `--{name}` in `command`, where Compose fills in variables with one dollar sign."
+            "Pass `--{setting_name}` in `command`, where Compose fills in variables with one \
+             dollar sign."
         )
     } else {
-        format!("Pass `--{name}` and `$({variable})` in `args`.")
+        format!("Pass `--{setting_name}` and `$({variable})` in `args`.")
     };
 
     let source = FactSource::inferred("no tool fills it in before it is deployed");
-    facts.warn(why).at(setting.place.clone()).fix(fix).rests_on(source)
+    facts.warn(message).at(setting.place.clone()).fix(fix).rests_on(source)
 }

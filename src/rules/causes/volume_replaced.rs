@@ -1,4 +1,10 @@
 //! Rule: after an upgrade, Redis mounts a different volume and no longer sees its data.
+//!
+//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
+//! test run has seen while it upgraded a deployment from the old manifests to the new ones.
+//!
+//! A [`ShardRecord`] describes one master before or after the upgrade. Its `persistence.source`
+//! names the storage that outlives the pod, such as `claim data-redis-0`.
 
 use crate::{
     manifest::{Workload, roles::Server},
@@ -58,10 +64,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     };
     let old_claim_is_deleted = context.observation.upgrade.as_ref()?.claim_deletion.is_some();
     let verb = if old_claim_is_deleted { "was" } else { "stays" };
-    let why = format!("Redis {new_storage}; its data {verb} on {old_volume}");
+    let message = format!("Redis {new_storage}; its data {verb} on {old_volume}");
 
     let pointer = field_to_blame(workload, server, new_shard, change);
-    let explanation = context.explain(why).about(workload.object, &pointer);
+    let explanation = context.explain(message).about(workload.object, &pointer);
     if workload.object.is_of_compose() {
         let fix = "Keep the volume's name and target, or copy the data to the new volume first.";
         return Some(explanation.fix(fix));
@@ -97,8 +103,10 @@ fn field_to_blame(
     let volume_name = new_shard.persistence.volume.as_deref().unwrap_or_default();
     match (workload.claim_template(volume_name), workload.volume(volume_name)) {
         (Some(_), _) if change.is_renamed => "/metadata/name".to_owned(),
-        (Some((template, _)), _) => format!("{template}/metadata/name"),
-        (None, Some((volume, _))) => format!("{volume}/persistentVolumeClaim/claimName"),
+        (Some((template_pointer, _)), _) => format!("{template_pointer}/metadata/name"),
+        (None, Some((volume_pointer, _))) => {
+            format!("{volume_pointer}/persistentVolumeClaim/claimName")
+        }
         (None, None) => format!("{}/volumeMounts", server.id.pointer),
     }
 }

@@ -1,4 +1,8 @@
 //! Rule: Kubernetes recorded a `Warning` event that no other rule explains.
+//!
+//! This is one of the rules that name the cause of a failure. It explains a [`Sign`]: something
+//! suspicious that a test run has seen and that the injected fault does not explain. A *hint* is a
+//! finding of low severity.
 
 use crate::rules::{
     CauseRule, ManifestFacts,
@@ -20,8 +24,9 @@ pub(super) const RULE: CauseRule = CauseRule {
 fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::Event(warning) = sign.kind else { return None };
 
-    let why = format!("Kubernetes reports {} for {}", warning.reason, warning.object);
+    let message = format!("Kubernetes reports {} for {}", warning.reason, warning.object);
     let first_line = warning.message.lines().next();
-    let server_was_evicted = sign.member.is_some() && warning.reason == "Evicted";
-    Some(sign.explain(facts, why).quote(first_line).hint_if(!server_was_evicted))
+    let is_about_redis_or_sentinel = sign.member.is_some();
+    let server_was_evicted = is_about_redis_or_sentinel && warning.reason == "Evicted";
+    Some(sign.explain(facts, message).quote(first_line).hint_if(!server_was_evicted))
 }

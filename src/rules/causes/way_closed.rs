@@ -1,7 +1,8 @@
 //! Rule: a change removes a Service, a port or a network permission that clients may still use.
 //!
-//! The `gate` command detects this by comparing the old and the new manifests. This file has only
-//! the rule's texts.
+//! This is one of the rules that name the cause of a failure. The `gate` command detects this cause
+//! by comparing the old and the new manifests. So this file has only the rule's texts, and takes
+//! all functions from the default rule, where they find nothing.
 
 use crate::{rules::CauseRule, verdicts::rule_ids};
 

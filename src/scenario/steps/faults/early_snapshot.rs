@@ -1,8 +1,8 @@
 //! Shortens the wait before a fault when a scenario allows a long span of writes to be lost.
 //!
-//! That span is the "bound". Only writes that are older than the bound must survive, so a scenario
-//! would have to wait that long. Instead, Redis takes the snapshot now that its save rules would
-//! take within the bound.
+//! The length of that span is the *bound*. Only writes that are older than the bound must survive,
+//! so a scenario would have to wait that long before it injects its fault. Instead, `SAVE` makes
+//! Redis take at once the snapshot that its save rules would take within the bound.
 
 use crate::{
     base::wait::{Look, Until},
@@ -15,8 +15,8 @@ use crate::{
 };
 use std::time::Duration;
 
-/// A bound up to this is waited for in real time. Linux writes a file back within about this time,
-/// so `appendfsync no` meets any longer one.
+/// The longest bound that a scenario waits for in real time. Linux writes a file back to disk
+/// within about this time, so even `appendfsync no` meets any longer bound.
 pub(in crate::scenario::steps) const MAX_REAL_TIME_BOUND: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -38,8 +38,8 @@ impl PersistenceInBound {
     fn from_save_rules(save: &str, bound: Duration, changes_made: u64) -> Self {
         let numbers: Vec<u64> =
             save.split_whitespace().map_while(|number| number.parse().ok()).collect();
-        let (rules, _) = numbers.as_chunks::<2>();
-        let fewest_changes = rules
+        let (save_rules, _unpaired) = numbers.as_chunks::<2>();
+        let fewest_changes = save_rules
             .iter()
             .filter(|&&[seconds, changes]| {
                 seconds <= bound.as_secs() && changes <= changes_made.max(1)
@@ -54,8 +54,8 @@ impl PersistenceInBound {
 }
 
 impl World {
-    /// Lets each Redis take the snapshot now that its settings would take within the bound. Returns
-    /// the persistence of each master, or `None` if `SAVE` is disabled.
+    /// Makes each Redis save at once if its settings would take a snapshot within the bound.
+    /// Returns the persistence of each master, or `None` if `SAVE` is disabled.
     pub(in crate::scenario::steps) async fn persist_early(
         &mut self,
         run: &SurvivalRun,
@@ -68,8 +68,8 @@ impl World {
         let mut master_persistence = Vec::new();
         for redis in &instances {
             let append_only = self.setting_of(redis, "appendonly").await?;
-            let persistence = if append_only.is_some_and(|value| value.eq_ignore_ascii_case("yes"))
-            {
+            let is_append_only = append_only.is_some_and(|value| value.eq_ignore_ascii_case("yes"));
+            let persistence = if is_append_only {
                 PersistenceInBound::AppendOnly
             } else {
                 let save = self.setting_of(redis, "save").await?.unwrap_or_default();
@@ -95,34 +95,36 @@ impl World {
 async fn changes_to_save(
     world: &mut World,
     run: &SurvivalRun,
-    redis: &Endpoint,
+    endpoint: &Endpoint,
 ) -> StepResult<u64> {
-    let info = world.reply(redis, &["INFO", "persistence"]).await?.text().unwrap_or_default();
-    // Clients that keep writing may reach any number.
-    if run.write_progress().is_some() {
+    let info = world.reply(endpoint, &["INFO", "persistence"]).await?.text().unwrap_or_default();
+    // Clients that keep writing may reach any number of changes.
+    let are_clients_writing = run.write_progress().is_some();
+    if are_clients_writing {
         return Ok(u64::MAX);
     }
     let changes = replies::field(&info, "rdb_changes_since_last_save");
     Ok(changes.and_then(|changes| changes.parse().ok()).unwrap_or(u64::MAX))
 }
 
-/// Sends `SAVE`, and returns whether Redis knows and allows the command. A snapshot that fails
-/// shows later as lost data, as that of a save rule would.
+/// Sends `SAVE`, and returns whether Redis knows and allows the command. If the snapshot itself
+/// fails, that shows later as lost data, just as it would with a save rule.
 pub(in crate::scenario::steps) async fn save_snapshot(
     world: &mut World,
-    redis: &Endpoint,
+    endpoint: &Endpoint,
 ) -> StepResult<bool> {
     let client = world.client().await?;
     Until::within(world.stage.default_timeout())
         .every(POLL_INTERVAL)
-        .met(format!("a snapshot of {redis}"), || try_save(&client, redis))
+        .met(format!("a snapshot of {endpoint}"), || try_save(&client, endpoint))
         .await
         .map_err(|failure| failure.undecided_if(Some("the run could not be shortened".into())))
 }
 
-/// One attempt of [`save_snapshot`]. It must be repeated while another snapshot is in progress.
-async fn try_save(client: &Client, redis: &Endpoint) -> StepResult<Look<bool>> {
-    Ok(match client.command(redis, &["SAVE"]).await?.answer {
+/// Makes one attempt of [`save_snapshot`], and is ready with whether Redis allows `SAVE`. It is not
+/// ready while another snapshot is in progress.
+async fn try_save(client: &Client, endpoint: &Endpoint) -> StepResult<Look<bool>> {
+    Ok(match client.command(endpoint, &["SAVE"]).await?.answer {
         Answer::Value(_) => Look::Ready(true),
         Answer::Refused(reason) if !reason.contains("in progress") => {
             let is_disabled = reason.contains("unknown command") || reason.contains("NOPERM");

@@ -1,4 +1,8 @@
-//! Steps about evictions and what a disruption budget allows.
+//! Steps that evict Redis pods, and check what a PodDisruptionBudget (a *budget*) allows.
+//!
+//! The *target* is the cluster in which the scenario runs. The *run* ([`SurvivalRun`]) polls Redis
+//! there and injects faults. The docs of the steps are shown to users. A sentence with "Fix …:" in
+//! them is the advice for a failed step, in which `{1}` stands for the step's first argument.
 
 use super::node::last_victim;
 use crate::{
@@ -18,7 +22,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;
 
-/// How long an eviction is retried. A budget's status follows a change only after a moment.
+/// How long an eviction is retried. The status of a budget lags a moment behind a change of its
+/// pods.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -29,20 +34,23 @@ async fn a_redis_is_evicted(world: &mut World) -> StepResult {
     world.stage.target().await?.capability(Capability::DisruptionBudgets).await?;
     world.steady_run().await?;
 
-    // A budget that has not seen the last pod allows one eviction too many, or none.
+    // Until a budget has counted the last pod, it allows one eviction too many, or none at all.
     let pod_count = world.stage.redis_pods().await?.len();
-    let has_counted = |status: &BudgetStatus| status.counts_all_as_healthy(pod_count);
+    let has_counted_all_pods = |status: &BudgetStatus| status.counts_all_as_healthy(pod_count);
     for budget in &world.stage.redis()?.role.budgets {
-        let counted =
-            world.stage.await_budget(budget, "count every Redis as healthy", has_counted).await;
-        counted.map_err(|failure| failure.undecided_if(Some("no Redis was evicted".into())))?;
+        let wait_result = world
+            .stage
+            .await_budget(budget, "count every Redis as healthy", has_counted_all_pods)
+            .await;
+        wait_result.map_err(|failure| failure.undecided_if(Some("no Redis was evicted".into())))?;
     }
 
     world.inject_with(Some(Event::NodeDrained), evict_one_redis).await
 }
 
 async fn evict_one_redis(run: &SurvivalRun) -> StepResult {
-    let victim = run.choose_victims(Victim::Redis).await?.swap_remove(0);
+    let mut victims = run.choose_victims(Victim::Redis).await?;
+    let victim = victims.swap_remove(0);
     let pod = run.deployment.key(&victim);
     run.begin_fault(&[victim], "is evicted");
     Until::within(EVICTION_TIMEOUT)
@@ -51,6 +59,7 @@ async fn evict_one_redis(run: &SurvivalRun) -> StepResult {
         .await
 }
 
+/// Makes one attempt to evict the pod. It is not ready while a budget keeps the pod.
 async fn try_eviction(target: &dyn Target, pod: &ObjectKey) -> StepResult<Look<()>> {
     match target.evict(pod).await {
         Ok(()) => Ok(Look::Ready(())),
@@ -66,30 +75,34 @@ async fn try_eviction(target: &dyn Target, pod: &ObjectKey) -> StepResult<Look<(
 #[then("the eviction of a second Redis is refused")]
 async fn no_other_may_be_evicted(world: &mut World) -> StepResult {
     let target = world.stage.target().await?;
-    let first = last_victim(world.run().await?.as_ref())?.pod;
+    let evicted_pod = last_victim(world.run().await?.as_ref())?.pod;
     let pods = world.stage.redis_pods().await?;
-    let (with_first_name, others): (Vec<&Value>, Vec<&Value>) =
-        pods.iter().partition(|pod| pod["metadata"]["name"] == first.as_str());
-    if with_first_name.iter().any(|pod| holds(pod, "Ready")) {
-        let message = format!("{first} was back before another one could be evicted");
+    let (namesakes, other_pods): (Vec<&Value>, Vec<&Value>) =
+        pods.iter().partition(|pod| pod["metadata"]["name"] == evicted_pod.as_str());
+    let is_evicted_pod_back = namesakes.iter().any(|pod| holds(pod, "Ready"));
+    if is_evicted_pod_back {
+        let message = format!("{evicted_pod} was back before another one could be evicted");
         return Err(Failure::broken(message));
     }
-    world.require_premise(Premise::AtLeastOne("other Redis pod"), !others.is_empty());
+    // Without another pod there is nothing to check, and the scenario cannot pass.
+    world.require_premise(Premise::AtLeastOne("other Redis pod"), !other_pods.is_empty());
     world.record_other_workloads_unchecked()?;
 
-    for pod in others {
+    for pod in other_pods {
         let key = key_of(pod);
         match target.evict(&key).await {
             Err(TargetError::Kept { reason, .. }) => world.stage.note(reason),
             Err(error) => return Err(error.into()),
             Ok(()) => {
                 let title = format!(
-                    "no disruption budget kept {} from being evicted while {first} was away",
+                    "no disruption budget kept {} from being evicted while {evicted_pod} was away",
                     key.name
                 );
-                return Err(Failure::violated(format!("{key} was evicted while {first} was away"))
-                    .titled(&title)
-                    .pointing_to(world.stage.place_of_budget()));
+                return Err(Failure::violated(format!(
+                    "{key} was evicted while {evicted_pod} was away"
+                ))
+                .titled(&title)
+                .pointing_to(world.stage.place_of_budget()));
             }
         }
     }
@@ -127,14 +140,15 @@ async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> StepResult
     let covers_all = |status: &BudgetStatus| status.expected_pods == pods;
     let status =
         world.stage.await_budget(budget, &format!("cover {pods} pods"), covers_all).await?;
-    let kept = status.desired_healthy;
-    if kept > pods / 2 {
+    let kept_pods = status.desired_healthy;
+    if kept_pods > pods / 2 {
         return Ok(());
     }
 
     let message =
-        format!("{budget} keeps {kept} of {pods} pods, so a drain may evict the majority");
-    let title = format!("the disruption budget keeps {kept} of {pods} pods, expected a majority");
+        format!("{budget} keeps {kept_pods} of {pods} pods, so a drain may evict the majority");
+    let title =
+        format!("the disruption budget keeps {kept_pods} of {pods} pods, expected a majority");
     let place = world.stage.place_in_related_object(|_| vec![budget.clone()], "/spec/minAvailable");
     Err(Failure::violated(message).titled(&title).pointing_to(place))
 }
@@ -145,7 +159,7 @@ struct PodDisruptionBudget {
 }
 
 /// The status of a PodDisruptionBudget. The type of k8s-openapi is not used, because the types of
-/// its fields depend on the Kubernetes version that a team's crate chooses.
+/// its fields depend on the Kubernetes version that a dependent crate chooses.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct BudgetStatus {
@@ -194,7 +208,8 @@ impl ScenarioStage {
             .map_err(|failure| failure.pointing_to(self.place_of_budget()))
     }
 
-    /// The location of Redis' budget, or of its workload if it has none.
+    /// Returns the location of the budget of Redis in the manifests, or that of its workload if it
+    /// has no budget.
     fn place_of_budget(&self) -> Option<Place> {
         self.place_in_related_object(|redis| redis.role.budgets.clone(), "/spec")
     }

@@ -1,4 +1,13 @@
 //! Steps about the loss of a master: which Redis takes over, how soon, and which writes are lost.
+//!
+//! The *run* ([`SurvivalRun`]) injects the faults and polls the deployment. Each poll yields a
+//! *view* ([`HealthView`]) with the state of every *member*, that is, of every Redis and Sentinel
+//! container. The *old master* is the master that a fault has hit, and its *successor* is the
+//! replica that has taken over. The *ledger* lists the writes of the test's clients, and a
+//! *comparison* says which of them Redis still has.
+//!
+//! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
+//! failed step, in which `{1}` stands for the step's first argument.
 
 use crate::{
     base::wait::{Look, Until, pause},
@@ -33,9 +42,11 @@ use std::{
 const REPLICA_COUNT_DELAY: Duration = Duration::from_secs(2);
 /// The default of `min-replicas-max-lag`.
 const DEFAULT_MAX_LAG_SECONDS: u64 = 10;
-/// The time that a vote, a promotion and a busy machine add to the settings of the Sentinels.
+/// The extra time that a failover needs beyond the timeouts of the Sentinels: for the vote, for the
+/// promotion, and on a busy machine.
 const ELECTION_OVERHEAD: Duration = Duration::from_secs(2);
-/// A pause that a healthy Redis may have, such as for the fork of a large process or a slow disk.
+/// How long a healthy Redis may not answer, for example during the fork of a large process or on a
+/// slow disk.
 const USUAL_PAUSE: Duration = Duration::from_secs(2);
 /// How long clients may take to find the master. It allows for a few connections that time out.
 pub(in crate::scenario::steps) const CLIENT_RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -61,17 +72,24 @@ fn is_elected(view: &HealthView, member: &Member) -> bool {
 }
 
 /// Returns the former replica that has taken over from the old master, if there is one.
-fn successor<'v>(run: &SurvivalRun, view: &'v HealthView, old: &'v Member) -> Option<&'v Member> {
+fn successor<'v>(
+    run: &SurvivalRun,
+    view: &'v HealthView,
+    old_master: &'v Member,
+) -> Option<&'v Member> {
     let observation = run.observation.borrow();
-    let fault = observation.faults.iter().rfind(|fault| fault.master == old.pod)?;
-    let before = observation.view_before(fault)?;
-    let was_replica = |new: &Member| before.replicas().any(|(replica, _)| replica.pod == new.pod);
-    view.successors(&old.pod).find(|new| is_elected(view, new) && was_replica(new))
+    let fault = observation.faults.iter().rfind(|fault| fault.master == old_master.pod)?;
+    let view_before_fault = observation.view_before(fault)?;
+    let was_replica = |candidate: &Member| {
+        view_before_fault.replicas().any(|(replica, _)| replica.pod == candidate.pod)
+    };
+    view.successors(&old_master.pod)
+        .find(|candidate| is_elected(view, candidate) && was_replica(candidate))
 }
 
 /// Whether a replica had taken over from the old master at the last poll.
-fn has_successor(run: &SurvivalRun, old: &Member) -> bool {
-    successor(run, &run.view(), old).is_some()
+fn has_successor(run: &SurvivalRun, old_master: &Member) -> bool {
+    successor(run, &run.view(), old_master).is_some()
 }
 
 /// Polls the deployment until `is_done` accepts what a poll shows. `goal` names it in messages.
@@ -97,15 +115,17 @@ async fn failover_limit(world: &mut World) -> StepResult<Duration> {
     Ok(Duration::from_millis(limit_ms) + 2 * ELECTION_OVERHEAD)
 }
 
-/// Returns when the failover was caused. A command that asks for one may not have shown an effect
-/// yet.
+/// Returns the moment from which the time of a failover counts: that of the fault, healing or
+/// command that caused it. A command that asks for a failover may not have shown an effect yet.
 async fn failover_began(world: &mut World) -> StepResult<Instant> {
     let run = updated_run(world).await?;
+    // If no fault is waiting for its failover, the last command or procedure counts as the fault.
     if !run.has_faults() || world.fault.promoted.is_some() {
         tracker::count_as_fault(&run);
         world.record_faults(&run);
     }
 
+    // A "watched" fault is such a command or procedure, whose effect only polls can show.
     let watched_fault = run.tracker.borrow().watched_fault();
     if let Some((step, effect)) = watched_fault
         && world.fault.awaiting_recovery().is_none()
@@ -129,21 +149,28 @@ async fn failover_began(world: &mut World) -> StepResult<Instant> {
 /// The state of a wait for a master after a fault.
 struct FailoverWait<'r> {
     run: &'r SurvivalRun,
+    /// The old master, as it was before the fault.
     old: &'r Member,
+    /// When the failover was caused.
     began: Instant,
-    /// The old master may stay if it restarts within this time. `None` if it must be replaced.
+    /// The `down-after-milliseconds` of the Sentinels, if the old master may stay by restarting
+    /// within that time. `None` if it must be replaced.
     down_after: Option<Duration>,
     /// How long after `began` a poll first saw the old master restarted.
     back_after: OnceCell<Duration>,
 }
 
 impl FailoverWait<'_> {
-    /// Polls once. Is ready with a description of the outcome once there is an accepted master.
+    /// Polls once. The result is ready, with a description of the outcome, once a replica has taken
+    /// over or the old master may stay.
     async fn poll_once(&self) -> StepResult<Look<String>> {
         let view = self.run.poll().await?;
         let old_pod = &self.old.pod;
-        if let Some(new) = successor(self.run, &view, self.old) {
-            return Ok(Look::Ready(format!("{} is master in the place of {old_pod}", new.pod)));
+        if let Some(new_master) = successor(self.run, &view, self.old) {
+            return Ok(Look::Ready(format!(
+                "{} is master in the place of {old_pod}",
+                new_master.pod
+            )));
         }
         if let Some(back_after) = self.restart_time_if_still_master(&view) {
             let seconds = back_after.as_secs_f64();
@@ -166,7 +193,8 @@ impl FailoverWait<'_> {
             return None;
         }
 
-        // The Sentinels may still call its old address, and start a failover although it is back.
+        // The Sentinels may still call the master's old address, and start a failover although the
+        // master is back. Any flag besides `master` shows that a Sentinel has doubts.
         let is_settled = self.began.elapsed() > back_after + detection_time
             && view.monitors().all(|(_, monitor)| monitor.flags == "master");
         if is_settled && is_elected(view, restarted) { Some(back_after) } else { None }
@@ -190,8 +218,8 @@ async fn await_new_master(
         "a replica to replace"
     };
 
-    // Earlier steps may have used up the time, and a poll must still show when the failover was
-    // over.
+    // Earlier steps may have used up the limit. The wait still needs time for a poll, which shows
+    // when the failover was over.
     let timeout = limit.saturating_sub(began.elapsed()).max(2 * ELECTION_OVERHEAD);
     let wait = Until::within(timeout).every(POLL_INTERVAL);
     let outcome = match wait.met(format!("{goal} {}", old.pod), || failover.poll_once()).await {
@@ -219,15 +247,15 @@ fn check_promotion_time(
     limit: Duration,
     outcome: &str,
 ) -> StepResult {
-    let took = began.elapsed().saturating_sub(run.time_since_promotion());
-    if took <= limit {
+    let promotion_time = began.elapsed().saturating_sub(run.time_since_promotion());
+    if promotion_time <= limit {
         return Ok(());
     }
 
-    let message = format!("{outcome}, but only after {:.1} s", took.as_secs_f64());
+    let message = format!("{outcome}, but only after {:.1} s", promotion_time.as_secs_f64());
     let title = format!(
         "the failover took {:.1} s, expected at most {:.1} s",
-        took.as_secs_f64(),
+        promotion_time.as_secs_f64(),
         limit.as_secs_f64()
     );
     Err(unless_stalled(run, Failure::late(message).titled(&title)))
@@ -236,36 +264,31 @@ fn check_promotion_time(
 /// Waits for a master for as long as the Sentinels' settings allow. The old one may stay if it
 /// restarts before they consider it down.
 async fn await_any_master(world: &mut World) -> StepResult {
-    // The leading Sentinel needs a little longer: it learns that the replicas follow from an INFO
-    // that it sends once a second.
+    // The leading Sentinel needs a little longer. It sends `INFO` only once a second, and learns
+    // from the replies that the replicas follow the new master.
     let limit = failover_limit(world).await? + ELECTION_OVERHEAD;
     let down_after = sentinels::down_after_time(world).await?;
     let began = failover_began(world).await?;
-    set_recovery_limit(
-        world,
-        began,
-        limit,
-        "the Sentinels' settings",
-        world.stage.place_of_monitor(),
-    );
+    let place = world.stage.place_of_monitor();
+    set_recovery_limit(world, began, limit, "the Sentinels' settings", place);
     await_new_master(world, began, limit, Some(down_after)).await
 }
 
 /// Fails if another Redis is made master within this time.
-async fn master_stays(world: &mut World, time: Duration) -> StepResult {
+async fn master_stays(world: &mut World, duration: Duration) -> StepResult {
     let run = updated_run(world).await?;
     let master_at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
     let master =
         world.fault.promoted.clone().or(master_at_fault).unwrap_or_else(|| run.master().pod);
-    let deadline = Instant::now() + time;
-    let before = run.observation.borrow().before.view.clone();
-    if before.replicas().next().is_none() {
+    let deadline = Instant::now() + duration;
+    let initial_view = run.observation.borrow().before.view.clone();
+    if initial_view.replicas().next().is_none() {
         return Err(Failure::skipped("there is no replica that could become master"));
     }
 
     let last_view = loop {
         let view = run.poll().await?;
-        if let Some(rival) = find_rival(&run, &before, &view, &master) {
+        if let Some(rival) = find_rival(&run, &initial_view, &view, &master) {
             let message = format!("{rival} was made master in the place of {master}");
             let place = world.stage.place_of_sentinel_option("down-after-milliseconds");
             return Err(Failure::violated(message).pointing_to(place));
@@ -275,27 +298,29 @@ async fn master_stays(world: &mut World, time: Duration) -> StepResult {
         }
         pause(POLL_INTERVAL).await;
     };
-    confirm_master(&run, &before, last_view, &master, deadline).await?;
+    confirm_master(&run, &initial_view, last_view, &master, deadline).await?;
 
+    // A Sentinel in TILT mode takes no part in a failover, so the master could not have changed.
     if run.saw_tilt() {
         let message = format!("{master} stayed master while no failover was possible");
         return Err(unless_stalled(&run, Failure::violated(message)));
     }
-    world.stage.note(format!("{master} stayed master for {} s", time.as_secs()));
+    world.stage.note(format!("{master} stayed master for {} s", duration.as_secs()));
     Ok(())
 }
 
-/// Returns another pod than `master` that calls itself master, or that a Sentinel names as master.
-/// `before` shows the deployment before any fault.
+/// Returns a pod other than `master` that calls itself master, or that a Sentinel names as master.
+/// `initial_view` shows the deployment before any fault.
 fn find_rival(
     run: &SurvivalRun,
-    before: &HealthView,
+    initial_view: &HealthView,
     view: &HealthView,
     master: &str,
 ) -> Option<String> {
     for (member, redis) in view.redis().filter(|(member, _)| member.pod != master) {
         // A cluster has other masters for its other slots.
-        let is_in_same_shard = before.masters().count() == 1 || member.pod == run.master().pod;
+        let is_in_same_shard =
+            initial_view.masters().count() == 1 || member.pod == run.master().pod;
         let counts_as_master = redis.follows.is_none() || view.votes(member) > 0;
         if is_in_same_shard && counts_as_master {
             return Some(member.pod.clone());
@@ -304,11 +329,12 @@ fn find_rival(
     None
 }
 
-/// Checks that `master` still exists at the end of a watch, and that most Sentinels name it.
-/// Sentinels on a busy machine may miss a poll, so it polls again while one does not answer.
+/// Checks that `master` still exists when [`master_stays`] has finished watching, and that most
+/// Sentinels name it. Sentinels on a busy machine may miss a poll, so this polls again while one
+/// does not answer.
 async fn confirm_master(
     run: &SurvivalRun,
-    before: &HealthView,
+    initial_view: &HealthView,
     mut view: HealthView,
     master: &str,
     watch_end: Instant,
@@ -323,7 +349,7 @@ async fn confirm_master(
 
         pause(POLL_INTERVAL).await;
         view = run.poll().await?;
-        if let Some(rival) = find_rival(run, before, &view, master) {
+        if let Some(rival) = find_rival(run, initial_view, &view, master) {
             let message = format!("{rival} was made master while Sentinels did not answer: {view}");
             return Err(Failure::broken(message));
         }
@@ -341,15 +367,15 @@ fn has_elected_redis(view: &HealthView, pod: &str) -> bool {
 /// clients.
 async fn await_clients_on_new_master(world: &mut World, run: &SurvivalRun) -> StepResult {
     let old = old_master(run)?;
-    let settling = run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
-    world.ensure_settled(run, "clients have not found a new master", settling).await?;
+    let final_state = run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
+    world.ensure_settled(run, "clients have not found a new master", final_state).await?;
 
     let wait = Until::within(CLIENT_RECONNECT_TIMEOUT).every(POLL_INTERVAL);
     let has_new_master = |_: &HealthView| run.master().run_id != old.run_id;
     await_view(run, wait, "another master than the old one", has_new_master).await?;
 
-    let settling = run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
-    world.ensure_settled(run, "clients have not found the new master", settling).await
+    let final_state = run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
+    world.ensure_settled(run, "clients have not found the new master", final_state).await
 }
 
 declare!(another_is_master_within: IgnoresData);
@@ -367,10 +393,13 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
             "the master had changed before the last fault, which did not hit the new one",
         ));
     }
-    await_new_master(world, began, limit.0, None).await
+    // The old master may not stay, however soon it restarts.
+    let down_after = None;
+    await_new_master(world, began, limit.0, down_after).await
 }
 
-/// Whether the master at the time of the last fault is not the last master that a fault has hit.
+/// Whether the master had already changed before the last fault, and that fault did not hit the new
+/// master.
 fn last_fault_missed_new_master(run: &SurvivalRun) -> bool {
     let observation = run.observation.borrow();
     let Some(fault) = observation.faults.last() else { return false };
@@ -417,8 +446,8 @@ declare!(the_same_stays_master: IgnoresData);
 /// of the fault.
 #[then("the same Redis stays master for twice as long as a failover takes")]
 async fn the_same_stays_master(world: &mut World) -> StepResult {
-    let time = (sentinels::down_after_time(world).await? + ELECTION_OVERHEAD) * 2;
-    master_stays(world, time).await
+    let duration = (sentinels::down_after_time(world).await? + ELECTION_OVERHEAD) * 2;
+    master_stays(world, duration).await
 }
 
 declare!(the_master_stands_still: InjectsFault);
@@ -434,8 +463,8 @@ async fn the_master_stands_still(world: &mut World) -> StepResult {
     run.heal().await?;
     record_fault_healing(world, "it runs again");
 
-    // The Sentinels are right to replace a master that is silent for nearly all of
-    // `down-after-milliseconds`.
+    // A freeze that took much longer than planned tests nothing: the Sentinels are right to replace
+    // a master that is silent for nearly all of `down-after-milliseconds`.
     let longest_freeze = freeze_time * 8 / 5;
     if began.elapsed() > longest_freeze {
         return Err(Failure::broken(format!(
@@ -460,8 +489,9 @@ async fn every_sentinel_names_the_new_master(world: &mut World) -> StepResult {
     await_view(&run, wait, "every Sentinel to name the new master", is_over).await
 }
 
-fn has_unanimous_successor(run: &SurvivalRun, view: &HealthView, old: &Member) -> bool {
-    successor(run, view, old).is_some_and(|new| view.votes(new) == sentinel_count(view))
+fn has_unanimous_successor(run: &SurvivalRun, view: &HealthView, old_master: &Member) -> bool {
+    successor(run, view, old_master)
+        .is_some_and(|new_master| view.votes(new_master) == sentinel_count(view))
 }
 
 declare!(clients_write_again: IgnoresData);
@@ -493,6 +523,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
         .filter(|(run_id, _)| !old_run_ids.contains(*run_id))
         .map(|(_, missed)| missed)
         .sum();
+    // A phantom is a stored value that no client sent, or whose write was refused.
     if lost_by_new_master > 0 || comparison.phantom > 0 {
         let title =
             format!("{lost_by_new_master} writes are lost that the new master had acknowledged");
@@ -500,7 +531,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
         return Err(diagnose::lost_writes_failure(world, &run, message).await.titled(&title));
     }
 
-    let (lost_before_fault, _) = run.observation.borrow().loss();
+    let (lost_before_fault, _longest_loss_ms) = run.observation.borrow().loss();
     if lost_before_fault > 0 {
         let title =
             format!("{lost_before_fault} writes are lost that the replicas had before the fault");
@@ -508,7 +539,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
         return Err(diagnose::lost_writes_failure(world, &run, message).await.titled(&title));
     }
 
-    // A lost master takes with it the writes that no replica had yet, and no earlier ones.
+    // The loss of a master may cost the writes that no replica had yet, but no earlier ones.
     let window = max_unreplicated_time(&run);
     let lost_early = count_early_losses(&ledger, &comparison, &old_run_ids, window);
     if lost_early > 0 {
@@ -558,14 +589,14 @@ fn count_early_losses(
     old_run_ids: &BTreeSet<String>,
     window: Duration,
 ) -> usize {
-    let ends_ns: Vec<u64> =
+    let last_acknowledgements_ns: Vec<u64> =
         old_run_ids.iter().filter_map(|run_id| last_acknowledgement_ns(ledger, run_id)).collect();
 
     let mut count = 0;
     for &acknowledged_ns in &comparison.missed_unix_ns {
-        let is_in_window = ends_ns
+        let is_in_window = last_acknowledgements_ns
             .iter()
-            .filter_map(|end_ns| end_ns.checked_sub(acknowledged_ns))
+            .filter_map(|last_ns| last_ns.checked_sub(acknowledged_ns))
             .any(|gap_ns| Duration::from_nanos(gap_ns) <= window);
         if !is_in_window {
             count += 1;
@@ -598,8 +629,8 @@ async fn the_old_master_comes_back(world: &mut World) -> StepResult {
     let ledger = world.ledger().await?;
     let run = sentinels::await_agreed_master(world).await?;
     let old_pod = old_master(&run)?.pod;
-    let roles = roles_over_time(&run).await?;
-    if roles.masters().iter().all(|master| *master == old_pod) {
+    let role_history = roles_over_time(&run).await?;
+    if role_history.masters().iter().all(|master| *master == old_pod) {
         return Err(Failure::skipped(format!(
             "{old_pod} restarted before the Sentinels replaced it, so there is no old master"
         )));
@@ -608,7 +639,7 @@ async fn the_old_master_comes_back(world: &mut World) -> StepResult {
     // A master that was frozen or cut off keeps its role until the Sentinels reach it. No start
     // script can change that.
     let has_restarted = has_ended(&old_master(&run)?, &run.view());
-    if has_restarted && roles.again_master(&old_pod).is_some() {
+    if has_restarted && role_history.again_master(&old_pod).is_some() {
         let message = format!("{old_pod} came back as a master before it followed the new one");
         return Err(Failure::violated(message)
             .fixed_by(crate::rules::START_SCRIPT_ADVICE)
@@ -624,7 +655,7 @@ async fn the_old_master_comes_back(world: &mut World) -> StepResult {
 /// Such a replica redirects reads. It has the writes if its master has them, and it has reached
 /// that master's offset.
 async fn await_rejoin_of_shard(world: &mut World) -> StepResult {
-    let (_, comparison) = world.comparison().await?;
+    let (_ledger, comparison) = world.comparison().await?;
     let run = world.run().await?;
     let old = old_master(&run)?;
     let view = run.poll().await?;
@@ -662,7 +693,8 @@ async fn each_pod_is_deleted(world: &mut World) -> StepResult {
     for instance in world.every_redis().await? {
         let delete = async |run: &SurvivalRun| delete_pod(run, &instance.name).await;
         world.inject_with(Some(RedisFaultKind::Delete.event()), delete).await?;
-        world.redis_becomes_ready(None).await?;
+        let timeout = None;
+        world.redis_becomes_ready(timeout).await?;
     }
     Ok(())
 }

@@ -1,8 +1,12 @@
 //! Adds caveats to a passing scenario whose fault was milder than its steps suggest, or milder than
 //! it would be in production.
 //!
-//! The report shows a caveat on the line of the guarantee, such as "without a power cut". To add
-//! one is to "qualify" the pass.
+//! A *caveat* is a few words, such as "without a power cut", that the report shows beside the
+//! guarantee that the scenario has checked. To add one is to *qualify* the pass.
+//!
+//! An *operation* is a step that may act as a fault, such as a shell procedure or `SHUTDOWN`, and
+//! whose effect only polling can show. The *run* ([`SurvivalRun`]) does that polling, and keeps
+//! what it has seen in its `observation`.
 
 use super::{
     record::{self, FaultRecord},
@@ -43,6 +47,7 @@ pub(in crate::scenario::steps) fn add_caveat(
 pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
     Box::pin(retried::qualify_pass(world)).await?;
     qualify_same_node(world)?;
+    // The remaining caveats do not apply to a generic scenario, whose tags name its fault.
     if world.stage.case.tagged_event().is_some() {
         return Ok(());
     }
@@ -54,7 +59,8 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
         if world.fault.records.values().any(FaultRecord::has_hit_anything) {
             qualify_spared_pods(world).await?;
         } else {
-            qualify_unless_redis_was_hit(world, 0);
+            let first_step = 0;
+            qualify_unless_redis_was_hit(world, first_step);
         }
     }
 
@@ -75,8 +81,8 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Whether the scenario ran an operation that may have been meant as a restart. No step shows what
-/// a team meant, but the operations of the built-in documents are known.
+/// Whether the scenario ran an operation that may have been meant as a restart. In a user's own
+/// scenario, no step shows what was meant. The operations of the built-in scenarios are known.
 fn may_have_meant_restart(world: &World) -> bool {
     let case = &world.stage.case;
     let is_backup =
@@ -104,8 +110,7 @@ fn qualify_same_node(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Whether `master` is a new pod on the old one's node, with no other source for its data than a
-/// hostPath.
+/// Whether `master` is a new pod on the old pod's node, whose only source of data was a hostPath.
 fn found_data_on_node(
     observation: &EventObservation,
     shard: &ShardRecord,
@@ -150,18 +155,19 @@ fn is_pinned_to_node(object: &Object) -> bool {
 async fn qualify_spared_pods(world: &mut World) -> StepResult {
     let spared: Vec<ObjectKey> =
         world.fault.requests.keys().filter(|key| world.fault.has_spared(key)).cloned().collect();
+    let first_step = 0;
     for workload in &spared {
-        let again = if world.fault.has_ended_since(workload, 0) { " again" } else { "" };
+        let again = if world.fault.has_ended_since(workload, first_step) { " again" } else { "" };
         let reason = format!("{workload} answered from the pods that it had before");
         add_caveat(world, &format!("{} did not restart{again}", workload.name), reason);
     }
 
     let target = world.stage.target().await?;
-    let mut held_back = BTreeSet::new();
+    let mut partly_updated = BTreeSet::new();
     for record in world.fault.records.values().filter(|record| record.is_operation) {
-        held_back.extend(record.pods.held_back(target.as_ref()).await?);
+        partly_updated.extend(record.pods.held_back(target.as_ref()).await?);
     }
-    for workload in held_back.iter().filter(|workload| !spared.contains(workload)) {
+    for workload in partly_updated.iter().filter(|workload| !spared.contains(workload)) {
         let reason = format!(
             "`partition`, `paused` or `OnDelete` kept {workload} from replacing all its pods"
         );
@@ -179,6 +185,7 @@ pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(world: &mut World
     }
 
     if world.fault.has_hit_redis_since(step) {
+        // The fault that hit Redis was checked before a later operation, which had no effect.
         if world.fault.awaiting_recovery().is_none() {
             add_caveat(
                 world,
@@ -209,8 +216,8 @@ pub(in crate::scenario::steps) async fn require_finished_rollout(world: &mut Wor
     }
 }
 
-/// Whether a master has read its data from a node that was stopped, and would have lost some of it
-/// at a power cut.
+/// Whether a master has read its data from a node that was stopped, and would have lost some of
+/// that data in a power cut. A stopped node keeps the writes that Redis has not synced to disk.
 fn relies_on_page_cache(run: &SurvivalRun) -> bool {
     let tracker = run.tracker.borrow();
     let pods_on_stopped_nodes = &tracker.pods_on_stopped_nodes;
@@ -254,16 +261,18 @@ pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
     }
 }
 
-/// Whether the shard persists only by snapshots, and an existing one would survive this event,
-/// which gives Redis no chance to save.
+/// Whether the shard persists only by snapshots, the event gives Redis no chance to save, and an
+/// existing snapshot would survive the event.
 fn would_keep_a_snapshot(shard: &ShardRecord, event: Event) -> bool {
     let persistence = &shard.persistence;
+    // `BesideClaim` means that the container mounts a claim, but not at the data directory.
     let is_on_volume =
         persistence.storage != StorageKind::BesideClaim && !persistence.has_misplaced_volume;
     // A snapshot survives wherever an append-only file would.
     let with_append_only = PersistenceSetup { append_only: true, ..persistence.clone() };
-    let keeps_files = persistence.source.is_some()
-        || (is_on_volume && with_append_only.guarantee(event).is_some());
+    let has_lasting_storage = persistence.source.is_some();
+    let keeps_files =
+        has_lasting_storage || (is_on_volume && with_append_only.guarantee(event).is_some());
     let has_only_snapshots = persistence.snapshots && !persistence.append_only;
     has_only_snapshots && keeps_files && !event.spec().graceful
 }

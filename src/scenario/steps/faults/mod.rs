@@ -2,8 +2,11 @@
 //! did.
 //!
 //! The "run" ([`SurvivalRun`]) polls Redis and its Sentinels throughout a scenario, and injects the
-//! faults that hit them. A "lasting" fault, such as a freeze, stays in effect until a step heals
-//! it.
+//! faults that hit them. The "victims" are the containers that a fault hits. A "lasting" fault,
+//! such as a freeze, stays in effect until a step heals it.
+//!
+//! A scenario is either built into this program or comes from a user's own feature file. `declare!`
+//! states the properties of a step, so that other code can tell what the step does before it runs.
 
 mod early_snapshot;
 mod eviction;
@@ -48,7 +51,8 @@ impl From<FaultError> for Failure {
         match error {
             FaultError::Target(error) => error.into(),
             FaultError::Traffic(error) => error.into(),
-            // Manifests that keep a pod from being evicted guarantee nothing about its eviction.
+            // A drain could not evict the pod. Manifests that prevent an eviction guarantee nothing
+            // about it.
             FaultError::Kept(reason) => {
                 Self::skipped(format!("the manifests keep the pod where it is: {reason}"))
             }
@@ -59,7 +63,8 @@ impl From<FaultError> for Failure {
 
 impl World {
     /// Waits until the deployment is steady, calls `inject`, and records the faults that it caused.
-    /// `similar_event` decides which data loss the manifests allow.
+    /// `similar_event` is the standard kind of fault that this one resembles, if any. It decides
+    /// which data loss the manifests allow.
     pub(crate) async fn inject_with<T>(
         &mut self,
         similar_event: Option<survival::Event>,
@@ -67,6 +72,7 @@ impl World {
     ) -> StepResult<T> {
         let run = self.steady_run().await?;
         Box::pin(workers::watch_listeners(self)).await?;
+        // The writes must be older than the loss that the scenario allows, or no check could fail.
         self.age_writes(&run).await?;
         Box::pin(self.write_past_the_backup(&run)).await?;
         run.prepare_fault(similar_event).await?;
@@ -74,6 +80,7 @@ impl World {
         self.record_faults(&run);
         record::keep_last_recovery(self, &run);
         if similar_event.is_some_and(|event| event.spec().graceful) {
+            // The verdict now depends on how Redis behaves when it is asked to stop.
             self.stage.assumed.touch(VerdictTopic::Stop);
         }
         self.engine.is_after_event = false;
@@ -87,7 +94,8 @@ impl World {
     pub(super) async fn heal(&mut self) -> StepResult {
         let run = self.run().await?;
         record_fault_healing(self, "the fault is healed");
-        if self.fault.stopped.is_empty() || run.has_lasting_fault() {
+        let has_stopped_applications = !self.fault.stopped.is_empty();
+        if !has_stopped_applications || run.has_lasting_fault() {
             Box::pin(run.heal()).await?;
             run.tracker.borrow_mut().record_healing();
         }
@@ -105,7 +113,7 @@ pub(super) async fn inject_fault(
     let is_built_in = world.stage.case.is_built_in();
     let mut similar_kind = kind;
     if kind == RedisFaultKind::Stop {
-        // The built-in documents expect that the pod stays away. A team's scenario may be about the
+        // The built-in scenarios expect that the pod stays away. A user's scenario may be about the
         // operator that replaces it.
         if is_built_in && world.stage.redis_object()?.made_for().is_some() {
             return Err(Failure::skipped(
@@ -120,7 +128,7 @@ pub(super) async fn inject_fault(
         }
     }
 
-    // The built-in documents are about Kubernetes, and ask for no restart policy.
+    // The built-in scenarios are about Kubernetes, and ask for no Compose restart policy.
     let follows_restart_policy = !is_built_in;
     let inject =
         async |run: &SurvivalRun| hit_victims(run, victim, kind, follows_restart_policy).await;
@@ -136,7 +144,7 @@ pub(super) async fn inject_fault(
         world.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
     }
 
-    // A team's guarantee of recovery depends on its restart policy.
+    // In a user's scenario, a guarantee of recovery depends on the Compose restart policy.
     let ends_process =
         matches!(kind, RedisFaultKind::Kill | RedisFaultKind::Terminate | RedisFaultKind::LoseNode);
     let needs_restart = ends_process && follows_restart_policy && !outcome.stays_down;
@@ -161,6 +169,8 @@ struct InjectionOutcome {
     was_graceful: bool,
 }
 
+/// Chooses the victims and injects the fault. With `follows_restart_policy`, a Compose container
+/// that Docker would not restart may be left stopped.
 async fn hit_victims(
     run: &SurvivalRun,
     victim: Victim,
@@ -169,7 +179,8 @@ async fn hit_victims(
 ) -> StepResult<InjectionOutcome> {
     let may_be_recovering = run.has_faults() && !run.has_lasting_fault();
     if matches!(victim, Victim::Redis | Victim::Master) && may_be_recovering {
-        run.await_masters(None).await?;
+        let limit = None;
+        run.await_masters(limit).await?;
     }
 
     let victims = run.choose_victims(victim).await?;
@@ -179,6 +190,7 @@ async fn hit_victims(
         Box::pin(run.inject_fault(kind, &victims)).await?;
     }
 
+    // `update_fault` only reads the record of the latest fault here.
     Ok(InjectionOutcome {
         stays_down,
         outlived_grace: run.update_fault(|fault| fault.outlived_grace),
@@ -195,6 +207,7 @@ fn set_recovery_limit(
     source: &str,
     place: Option<Place>,
 ) {
+    // The report counts time on the scenario's own clock.
     let from = world.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
     let span = Span { from, until: from + limit };
     world.fault.limit = Some(Limit { span, by: source.to_owned(), place });
@@ -239,13 +252,15 @@ declare!(redis_comes_back_empty: InjectsFault);
 async fn redis_comes_back_empty(world: &mut World) -> StepResult {
     world.grounds.data_was_deleted = true;
     world.grounds.files_were_deleted = true;
-    world.inject_with(None, async |run| Ok(Box::pin(run.restart_empty()).await?)).await
+    let similar_event = None;
+    world.inject_with(similar_event, async |run| Ok(Box::pin(run.restart_empty()).await?)).await
 }
 
 declare!(the_fault_lasts: Lasts);
 /// Waits, so that the fault has time to show its effect.
 #[when(expr = "the fault lasts for {duration}")]
 async fn the_fault_lasts(world: &mut World, time: words::Duration) -> StepResult {
+    // This fails if no earlier step injected a fault.
     fault_began(world)?;
     Ok(world.run().await?.poll_for(time.0).await?)
 }
@@ -258,7 +273,7 @@ declare!(time_has_passed: Lasts, OnlyWaits);
 #[when(expr = "{duration} has passed")]
 async fn time_has_passed(world: &mut World, time: words::Duration) -> StepResult {
     match &world.engine.run {
-        // The run keeps its clients on the master meanwhile.
+        // By polling, the run keeps the test's clients connected to the current master.
         Some(run) => run.poll_for(time.0).await?,
         None => crate::base::wait::pause(time.0).await,
     }

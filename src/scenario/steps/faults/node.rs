@@ -1,4 +1,8 @@
 //! Steps about nodes that are drained, lost or restarted.
+//!
+//! The *run* ([`SurvivalRun`]) injects the faults and polls the deployment. A *member* is a Redis
+//! or Sentinel container as a poll saw it, and a *victim* is a member that a fault hits. `declare!`
+//! states the properties of a step, so that other code can tell what the step does before it runs.
 
 use crate::{
     base::wait::{Look, Until},
@@ -65,23 +69,23 @@ fn require_evictable_pods(world: &World) -> StepResult {
 async fn the_replacement_is_pending(world: &mut World) -> StepResult {
     let run = world.run().await?;
     let redis = world.stage.redis()?;
-    let old = last_victim(&run)?;
-    let has_claim = json::list(&run.deployment.pod(&old).json, "/spec/volumes")
+    let old_redis = last_victim(&run)?;
+    let has_claim = json::list(&run.deployment.pod(&old_redis).json, "/spec/volumes")
         .iter()
         .any(|volume| volume["persistentVolumeClaim"].is_object());
     if !has_claim && !redis.role.data.volume.outlives_the_pod() {
         let message = format!(
             "{} keeps its data on no volume that outlives the pod, so no volume holds up a new pod",
-            old.pod
+            old_redis.pod
         );
         return Err(volume_not_bound(&redis, &message));
     }
 
-    let toleration = fault::unreachable_toleration(&run.deployment.pod(&old).json);
+    let toleration = fault::unreachable_toleration(&run.deployment.pod(&old_redis).json);
     let limit = toleration + NODE_MONITOR_TIMEOUT + world.stage.default_timeout();
-    let goal = format!("a pod of {} that waits for a volume on {}", redis.workload, old.node);
+    let goal = format!("a pod of {} that waits for a volume on {}", redis.workload, old_redis.node);
     let wait = Until::within(limit).on(run.target().changes());
-    let reason = wait.met(goal, || poll_replacement(&run, &redis, &old)).await?;
+    let reason = wait.met(goal, || poll_replacement(&run, &redis, &old_redis)).await?;
     world.stage.note(format!("while the node is gone: {reason}"));
     Ok(())
 }
@@ -90,23 +94,23 @@ async fn the_replacement_is_pending(world: &mut World) -> StepResult {
 async fn poll_replacement(
     run: &SurvivalRun,
     redis: &RedisUnderTest,
-    old: &Member,
+    old_redis: &Member,
 ) -> StepResult<Look<String>> {
     let view = run.poll().await?;
-    for member in view.members.iter().filter(|member| member.workload == old.workload) {
+    for member in view.members.iter().filter(|member| member.workload == old_redis.workload) {
         if let MemberState::Unschedulable(reason) = &member.state
             && reason.contains("node affinity")
         {
             return Ok(Look::Ready(reason.clone()));
         }
 
-        // A StatefulSet creates no second pod of a name before it knows that the first one has
+        // A StatefulSet creates no replacement before it knows that the old pod of that name has
         // ended.
-        let is_old_pod = member.uid == old.uid;
+        let is_old_pod = member.uid == old_redis.uid;
         if is_old_pod && member.terminating && redis.workload.kind == "StatefulSet" {
             return Ok(Look::Ready(format!(
                 "{} is Terminating, and is not replaced before {} returns",
-                old.pod, old.node
+                old_redis.pod, old_redis.node
             )));
         }
 
@@ -137,7 +141,8 @@ async fn the_nodes_are_drained(world: &mut World) -> StepResult {
     let drain = async |run: &SurvivalRun| drain_each_node(run, limit).await;
     world.inject_with(Some(Event::NodeDrained), drain).await?;
 
-    world.redis_becomes_ready(None).await?;
+    let timeout = None;
+    world.redis_becomes_ready(timeout).await?;
     sentinels::await_settled(world).await.map(drop)
 }
 
@@ -154,7 +159,7 @@ async fn drain_each_node(run: &SurvivalRun, limit: Duration) -> StepResult {
             }
             result => result?,
         }
-        // The pod waits for its volume, which is on that node.
+        // Reopen the node: the new pod waits for its volume, which is on that node.
         run.heal().await?;
     }
     Ok(())
@@ -166,7 +171,7 @@ declare!(the_whole_cluster_is_restarted: InjectsFault, DisturbsCluster);
 #[when("the whole cluster is stopped and started")]
 async fn the_whole_cluster_is_restarted(world: &mut World) -> StepResult {
     world.inject_with(Some(Event::PodForceDeleted), restart_cluster).await?;
-    // The client pod was stopped too.
+    // The pod from which the steps send their requests was stopped too.
     world.data.client = None;
     Ok(())
 }
@@ -186,7 +191,8 @@ async fn restart_cluster(run: &SurvivalRun) -> StepResult {
     Ok(wait.met("Redis to stop", || poll_process_end(target, &container, &old_process)).await?)
 }
 
-/// The error is a [`FaultError`], so that a timeout is inconclusive and no violation.
+/// Polls once whether the old process is gone. The error type is [`FaultError`], so that a timeout
+/// of the wait is inconclusive and not a violation.
 async fn poll_process_end(
     target: &dyn Target,
     container: &ContainerRef,

@@ -1,4 +1,10 @@
-//! Steps about links between Redis and Sentinel pods that are cut or lose packets.
+//! Steps about network links between Redis and Sentinel pods that are cut or lose packets.
+//!
+//! The *run* ([`SurvivalRun`]) injects the faults and polls the deployment. A *member* is a Redis
+//! or Sentinel container as a poll saw it.
+//!
+//! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
+//! failed step, in which `{1}` stands for the step's first argument.
 
 use super::failover::{max_unreplicated_time, old_master, roles_over_time};
 use crate::{
@@ -25,42 +31,47 @@ use std::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Injects packet loss between the pods of the members that `choose` returns. `description` follows
-/// their names in reports, such as `is cut off from the other`.
+/// Injects packet loss between the pods of the members that `choose_members` returns. `description`
+/// follows their names in reports, such as `is cut off from the other`.
 async fn inject_packet_loss(
     world: &mut World,
     loss: Loss,
     description: &str,
-    choose: impl AsyncFnOnce(&SurvivalRun) -> StepResult<Vec<Member>>,
+    choose_members: impl AsyncFnOnce(&SurvivalRun) -> StepResult<Vec<Member>>,
 ) -> StepResult {
     let inject = async |run: &SurvivalRun| {
-        let members = choose(run).await?;
+        let members = choose_members(run).await?;
         cut_links(run, &members, loss, description).await
     };
     world.inject_with(Some(Event::MasterIsolated), inject).await
 }
 
+/// Makes all links among the pods of these members lose packets. The step is skipped if they are
+/// all in one pod.
 async fn cut_links(
     run: &SurvivalRun,
     members: &[Member],
     loss: Loss,
     description: &str,
 ) -> StepResult {
-    let Some(in_second_pod) = members.iter().find(|member| member.uid != members[0].uid) else {
+    let Some(member_in_second_pod) = members.iter().find(|member| member.uid != members[0].uid)
+    else {
         return Err(Failure::skipped(format!("this step needs two pods: {}", run.view())));
     };
     let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
     run.begin_fault(members, description);
 
     // The link between the first two pods proves that packets are lost.
-    let witness = run.link_check(&members[0], in_second_pod)?;
-    Ok(run.cut(&[], links, loss, Some(witness)).await?)
+    let link_check = run.link_check(&members[0], member_in_second_pod)?;
+    let no_victims: &[Member] = &[];
+    Ok(run.cut(no_victims, links, loss, Some(link_check)).await?)
 }
 
 declare!(the_sentinels_are_cut_off: InjectsFault);
 /// Blocks the network between the pods of the Sentinels, so that they cannot agree on a failover.
 #[when("the Sentinels are cut off from each other")]
 async fn the_sentinels_are_cut_off(world: &mut World) -> StepResult {
+    // This fails if no Sentinel monitors a master.
     sentinels::first_monitor(world).await?;
     let roles = world.stage.roles()?;
     let redis = world.stage.redis()?;
@@ -98,10 +109,12 @@ declare!(one_sentinel_is_cut_off: InjectsFault);
 /// reach the master.
 #[when("one Sentinel is cut off from the healthy master")]
 async fn one_sentinel_is_cut_off(world: &mut World) -> StepResult {
+    // This fails if no Sentinel monitors a master.
     sentinels::first_monitor(world).await?;
     let choose_pair = async |run: &SurvivalRun| {
-        Ok([run.choose_victims(Victim::Sentinel).await?, run.choose_victims(Victim::Master).await?]
-            .concat())
+        let sentinel = run.choose_victims(Victim::Sentinel).await?;
+        let master = run.choose_victims(Victim::Master).await?;
+        Ok([sentinel, master].concat())
     };
     inject_packet_loss(world, Loss::Every, "is cut off from the other", choose_pair).await
 }
@@ -137,11 +150,12 @@ async fn it_stops_acknowledging(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Tries one write. Is ready with the error once Redis refuses it as an isolated master or as a
-/// replica.
+/// Tries one write. The result is ready, with the error, once Redis refuses the write: as an
+/// isolated master (`NOREPLICAS`) or as a replica (`READONLY`).
 async fn poll_write_refusal(run: &SurvivalRun, endpoint: &Endpoint) -> StepResult<Look<String>> {
     // The key does not exist, so this write changes nothing.
-    let reply = run.deployment.client.command(endpoint, &["UNLINK", NOBODYS]).await?;
+    let absent_key = NOBODYS;
+    let reply = run.deployment.client.command(endpoint, &["UNLINK", absent_key]).await?;
     Ok(match &reply.answer {
         Answer::Refused(error)
             if error.starts_with("NOREPLICAS") || error.starts_with("READONLY") =>
@@ -159,12 +173,12 @@ async fn poll_write_refusal(run: &SurvivalRun, endpoint: &Endpoint) -> StepResul
 /// shorter time, above 0.
 #[then(expr = "two masters accepted writes at the same time for at most {int} seconds")]
 async fn never_were_two_writable(world: &mut World, seconds: u64) -> StepResult {
-    let roles = roles_over_time(world.run().await?.as_ref()).await?;
-    let masters = roles.masters();
+    let role_history = roles_over_time(world.run().await?.as_ref()).await?;
+    let masters = role_history.masters();
     if masters.len() < 2 {
         return Err(Failure::broken(format!("no other master was seen than {masters:?}")));
     }
-    let Some(overlap) = roles.two_writable() else {
+    let Some(overlap) = role_history.two_writable() else {
         world.stage.note(format!("one after the other took writes: {}", masters.join(", ")));
         return Ok(());
     };

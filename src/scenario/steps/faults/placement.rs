@@ -1,4 +1,11 @@
-//! Steps about which nodes the Redis pods run on, and which PersistentVolumeClaims hold their data.
+//! Steps about which nodes the Redis pods run on, and which PersistentVolumeClaims (*claims*) hold
+//! their data.
+//!
+//! The *target* is the cluster in which the scenario runs. A *caveat* is a limitation that the
+//! report shows beside a pass. A *premise* is a condition without which a scenario cannot pass.
+//!
+//! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
+//! failed step.
 
 use super::separation::PodSeparation;
 use crate::{
@@ -29,6 +36,7 @@ use std::{
     time::Duration,
 };
 
+/// How long a step waits for a pod that the scheduler refuses.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads from the cluster on which node each Redis pod runs. The tick says so if the manifests do
@@ -55,9 +63,9 @@ async fn no_two_on_the_same_node(world: &mut World) -> StepResult {
     for pod in pods.iter().filter(|pod| json::has(pod, "/spec/nodeName")) {
         let node = json::text(pod, "/spec/nodeName");
         let name = json::text(pod, "/metadata/name");
-        if let Some(other) = pod_by_node.insert(node, name) {
+        if let Some(other_name) = pod_by_node.insert(node, name) {
             failures.push(
-                Failure::violated(format!("{other} and {name} both run on {node}"))
+                Failure::violated(format!("{other_name} and {name} both run on {node}"))
                     .pointing_to(world.stage.place_of_affinity()),
             );
         }
@@ -103,7 +111,8 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> StepResult {
     let object = world.stage.redis_object()?;
     let redis = world.stage.redis()?;
     let place = world.stage.place_of_affinity();
-    let Some(mut pod) = object.at(&redis.template).filter(|pod| is_spread(pod)).cloned() else {
+    let Some(mut pod_template) = object.at(&redis.template).filter(|pod| is_spread(pod)).cloned()
+    else {
         return Err(
             Failure::violated("no anti-affinity rule selects the Redis pods").pointing_to(place)
         );
@@ -111,11 +120,11 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> StepResult {
 
     // The pods are copies of one template, so the rule must select the template itself.
     let namespace = object.namespace();
-    pod["metadata"]["namespace"] = namespace.into();
-    let set = world.stage.written()?;
-    match PodSeparation::requested_by(&set, &pod, &pod) {
+    pod_template["metadata"]["namespace"] = namespace.into();
+    let manifests = world.stage.written()?;
+    match PodSeparation::requested_by(&manifests, &pod_template, &pod_template) {
         PodSeparation::Required | PodSeparation::Preference => {}
-        label @ PodSeparation::NodeLabel(_) => add_separation_caveat(world, label),
+        by_node_label @ PodSeparation::NodeLabel(_) => add_separation_caveat(world, by_node_label),
         PodSeparation::Chance => {
             let message = format!(
                 "the anti-affinity is for other namespaces than {namespace}, where Redis runs"
@@ -124,13 +133,16 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> StepResult {
                 .pointing_to(place)
                 .fixed_by("Remove `namespaces` and `namespaceSelector` from the anti-affinity.");
 
-            let has_namespace = set.of_kind("Namespace").any(|written| written.name() == namespace);
+            let has_namespace = manifests
+                .of_kind("Namespace")
+                .any(|namespace_object| namespace_object.name() == namespace);
             let needs_namespace_labels =
-                spreading_terms(&pod).any(|term| !term["namespaceSelector"].is_null());
+                spreading_terms(&pod_template).any(|term| !term["namespaceSelector"].is_null());
             // Manifests without a namespace may be applied to any.
             if namespace == "default" || (needs_namespace_labels && !has_namespace) {
-                let doubt = "the manifests do not describe the namespace of Redis";
-                return Err(failure.unless(Some(doubt.into())));
+                let reason_to_skip = "the manifests do not describe the namespace of Redis";
+                // `unless` turns the violation into a skipped check.
+                return Err(failure.unless(Some(reason_to_skip.into())));
             }
             return Err(failure);
         }
@@ -146,16 +158,18 @@ async fn a_cluster_with_nodes(world: &mut World, count: u32) -> StepResult {
     let target = world.stage.target().await?;
     target.capability(Capability::Nodes(count)).await?;
 
-    let nodes = target.list("Node", None).await?.iter().filter(|node| accepts_pods(node)).count();
-    if nodes > count as usize {
+    let node_count =
+        target.list("Node", None).await?.iter().filter(|node| accepts_pods(node)).count();
+    if node_count > count as usize {
         let text = format!(
-            "the cluster has {nodes} nodes, not {count}; to use fewer, begin with: When only \
+            "the cluster has {node_count} nodes, not {count}; to use fewer, begin with: When only \
              {count} nodes are schedulable"
         );
+        // `Helps` means that a pass may depend on the extra nodes, and that the report says so.
         world.stage.assumed.add(Assumption::new(
             AssumptionKind::MoreNodes,
             VerdictEffect::Helps,
-            format!("{nodes} nodes"),
+            format!("{node_count} nodes"),
             text,
         ));
     }
@@ -181,7 +195,7 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> StepResult {
         world.data.cordoned.push(name);
     }
 
-    // If nothing is applied yet, no pod has used the extra nodes.
+    // If nothing is applied yet, no pod has used the extra nodes, so the report need not name them.
     if world.stage.applied().is_err() {
         world.stage.assumed.withdraw(AssumptionKind::MoreNodes);
     }
@@ -220,8 +234,8 @@ async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> StepResult {
             .titled("no claim holds the data directory of Redis"));
     };
 
-    // Without the quotes, the name could be part of another claim's name or of the scheduler's own
-    // words.
+    // Without the quotes, the name could match a part of another claim's name, or a word of the
+    // scheduler's message.
     await_pending(world, &[format!("\"{claim}\"").as_str()]).await
 }
 
@@ -237,8 +251,8 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> StepResult {
         .on(target.changes())
         .met(goal, || poll_pending(target.as_ref(), &redis, reasons));
 
-    // A StatefulSet creates no further pod while one crashes. So a crash ends the wait, and is kept
-    // apart from the wait's own result.
+    // A StatefulSet creates no further pod while one crashes, so a crash ends the wait. The outer
+    // error is that crash, which blocks the check. The inner result is that of the wait itself.
     let wait_result = world
         .stage
         .await_unless_start_fails(std::slice::from_ref(&redis.workload), async { Ok(wait.await) })
@@ -249,8 +263,8 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> StepResult {
     Ok(())
 }
 
-/// Polls once for a pod whose last event has one of the texts, and is ready with that event. Fails
-/// if every pod has a node.
+/// Polls once for a Pending pod whose last event has one of the `reasons`. The result is then ready
+/// with that event. Fails if every pod has a node.
 async fn poll_pending(
     target: &dyn Target,
     redis: &RedisUnderTest,
@@ -304,7 +318,8 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
         "Keep the data on an entry of `volumeClaimTemplates` with `storage: {size}`. A running \
          StatefulSet must be recreated."
     );
-    let no_own_claim = |message: String| {
+    // The fix is "unsafe" because its rollout can lose data.
+    let no_own_claim_failure = |message: String| {
         Failure::violated(message).pointing_to(place.clone()).unsafely_fixed_by(&own_claim_fix)
     };
 
@@ -313,7 +328,7 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
     for pod in &world.stage.redis_pods().await? {
         let pod_name = key_of(pod).name;
         let Some(key) = claim_of(pod, &redis) else {
-            failures.push(no_own_claim(format!("{pod_name} keeps its data on no claim")));
+            failures.push(no_own_claim_failure(format!("{pod_name} keeps its data on no claim")));
             continue;
         };
         let target = world.stage.target().await?;
@@ -332,7 +347,7 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
         world.stage.note(format!("the storage class is {actual_class}"));
         let is_shared = !claim_ids.insert(claim_id(&claim));
         if is_shared {
-            failures.push(no_own_claim(format!("{} is not of {pod_name} alone", key.name)));
+            failures.push(no_own_claim_failure(format!("{} is not of {pod_name} alone", key.name)));
         }
     }
     Failure::all(failures)?;
@@ -431,7 +446,8 @@ async fn each_has_the_claim_that_it_had(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Returns the name and the uid, so that a claim that was recreated under the same name differs.
+/// Identifies a claim by its name and uid, so that a claim that was recreated under the same name
+/// counts as another one.
 fn claim_id(claim: &Value) -> String {
     format!("{} {}", json::text(claim, "/metadata/name"), json::text(claim, "/metadata/uid"))
 }

@@ -1,5 +1,8 @@
-//! Watches the pods of all workloads during and after a step: which processes end, how long none is
-//! ready, and whether a rollout is under way.
+//! Watches the pods of all workloads during and after a step: which processes end, how long a
+//! workload has no ready pod, and whether a rollout is under way.
+//!
+//! A step such as a shell command may restart anything, and only the cluster (the *target*) can
+//! show what it did. The *old pods* are those that ran when the step began.
 
 use crate::{
     manifest::{
@@ -27,7 +30,7 @@ pub(super) struct PodWatch(BTreeMap<ObjectKey, WatchedWorkload>);
 struct WatchedWorkload {
     /// Its `metadata.generation` when the step began.
     generation: Value,
-    /// `None` if no operator runs it.
+    /// The custom resource for which an operator runs the workload. `None` without an operator.
     operator: Option<WatchedResource>,
     /// The pods that ran when the step began.
     old_pods: Vec<Value>,
@@ -50,7 +53,8 @@ struct WatchedResource {
 }
 
 impl WatchedWorkload {
-    /// Whether its controller or its operator is going to delete a pod.
+    /// Whether the workload's controller or its operator is going to delete a pod. This also notes
+    /// when the operator's resource has changed.
     async fn is_outdated(&mut self, target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
         if let Some(resource) = &mut self.operator
             && generation_of(target, &resource.key).await? != resource.generation
@@ -61,6 +65,7 @@ impl WatchedWorkload {
         Ok(live.is_some_and(|live| self.will_lose_pod(&live)))
     }
 
+    /// Like [`Self::is_outdated`], given the live object of the workload.
     fn will_lose_pod(&self, live: &Value) -> bool {
         let resource_changed_at = self.operator.as_ref().and_then(|resource| resource.changed_at);
         if live["metadata"]["generation"] == self.generation {
@@ -75,18 +80,18 @@ impl WatchedWorkload {
 /// A workload whose old pods have not all gone.
 pub(super) struct UnfinishedRollout {
     pub(super) workload: ObjectKey,
-    /// How many old pods are left, and how many of them are terminating.
+    /// The number of old pods that are left, and then the number of those that are terminating.
     pub(super) progress: (usize, usize),
     /// Why a new pod cannot start.
     pub(super) obstacle: Option<String>,
 }
 
 impl PodWatch {
-    /// Starts watching the workloads of the set that have running pods, except for Jobs. It also
-    /// watches those in `stopped`, which a fault keeps without pods.
+    /// Starts watching the workloads of the manifests that have running pods, except for Jobs. It
+    /// also watches those in `stopped`, which a fault keeps without pods.
     pub(super) async fn start(
         target: &dyn Target,
-        set: &ManifestSet,
+        manifests: &ManifestSet,
         stopped: Vec<ObjectKey>,
     ) -> StepResult<Self> {
         let mut workloads: BTreeMap<_, _> =
@@ -95,14 +100,14 @@ impl PodWatch {
             let key = workload_of(&pod);
             let is_running = !is_terminating(&pod)
                 && ContainerStatus::long_running(&pod).any(|status| status.is_running());
-            if is_running && key.kind != "Job" && set.get(&key).is_some() {
+            if is_running && key.kind != "Job" && manifests.get(&key).is_some() {
                 workloads.entry(key).or_default().old_pods.push(pod);
             }
         }
 
         for (key, workload) in &mut workloads {
             workload.generation = generation_of(target, key).await?;
-            if let Some(resource) = set.get(key).and_then(Object::made_for) {
+            if let Some(resource) = manifests.get(key).and_then(Object::made_for) {
                 let generation = generation_of(target, &resource).await?;
                 workload.operator =
                     Some(WatchedResource { key: resource, generation, changed_at: None });
@@ -124,7 +129,7 @@ impl PodWatch {
         let pods = target.list("Pod", None).await?;
         let now = Instant::now();
         for (key, workload) in &mut self.0 {
-            workload.has_ended |= workload.old_pods.iter().any(|old| has_ended(old, &pods));
+            workload.has_ended |= workload.old_pods.iter().any(|old_pod| has_ended(old_pod, &pods));
 
             let has_ready_pod = pods
                 .iter()
@@ -175,8 +180,8 @@ impl PodWatch {
         &mut self,
         target: &dyn Target,
     ) -> StepResult<Option<UnfinishedRollout>> {
-        // A controller counts a pod as replaced only after it has deleted it, so the pods are read
-        // last.
+        // A controller counts a pod as replaced only after it has deleted that pod. So the
+        // workloads are read first and the pods last, and no deletion is missed in between.
         let mut outdated = Vec::new();
         for (key, workload) in &mut self.0 {
             if workload.is_outdated(target, key).await? {
@@ -190,19 +195,22 @@ impl PodWatch {
                 .iter()
                 .filter(|pod| pod_belongs_to(pod, key))
                 .partition(|pod| find_same_pod(pod, &workload.old_pods).is_some());
-            let terminating = old_pods.iter().filter(|pod| is_terminating(pod)).count();
-            if terminating == 0 && !outdated.contains(key) {
+            let terminating_count = old_pods.iter().filter(|pod| is_terminating(pod)).count();
+            if terminating_count == 0 && !outdated.contains(key) {
                 continue;
             }
 
-            let obstacle = if terminating == 0 {
-                new_pods.into_iter().find_map(|pod| permanent_obstacle(pod, "", RESTARTS))
+            let obstacle = if terminating_count == 0 {
+                let no_main_container = "";
+                new_pods
+                    .into_iter()
+                    .find_map(|pod| permanent_obstacle(pod, no_main_container, RESTARTS))
             } else {
                 None
             };
             return Ok(Some(UnfinishedRollout {
                 workload: key.clone(),
-                progress: (old_pods.len(), terminating),
+                progress: (old_pods.len(), terminating_count),
                 obstacle: obstacle.map(|obstacle| obstacle.words),
             }));
         }
@@ -244,14 +252,14 @@ fn find_same_pod<'p>(pod: &Value, pods: &'p [Value]) -> Option<&'p Value> {
 
 /// Whether the old pod is gone or terminating, or one of its running containers has stopped or
 /// restarted since.
-fn has_ended(old: &Value, live_pods: &[Value]) -> bool {
-    let Some(pod) = find_same_pod(old, live_pods) else { return true };
+fn has_ended(old_pod: &Value, live_pods: &[Value]) -> bool {
+    let Some(pod) = find_same_pod(old_pod, live_pods) else { return true };
     if is_terminating(pod) {
         return true;
     }
-    ContainerStatus::long_running(old).filter(ContainerStatus::is_running).any(|before| {
-        let status = ContainerStatus::for_container(pod, before.name);
-        status.restarts > before.restarts || !status.is_running()
+    ContainerStatus::long_running(old_pod).filter(ContainerStatus::is_running).any(|old_status| {
+        let status = ContainerStatus::for_container(pod, old_status.name);
+        status.restarts > old_status.restarts || !status.is_running()
     })
 }
 
@@ -265,7 +273,7 @@ struct ControllerPodCounts {
 /// Whether the workload's controller is going to delete a pod.
 fn has_outdated_pods(workload: &Value) -> bool {
     let number = |pointer: &str| workload.pointer(pointer).and_then(Value::as_u64).unwrap_or(0);
-    let pods = match text(workload, "/kind") {
+    let counts = match text(workload, "/kind") {
         "Deployment" | "StatefulSet" => ControllerPodCounts {
             current: number("/status/replicas"),
             updated: number("/status/updatedReplicas"),
@@ -283,13 +291,14 @@ fn has_outdated_pods(workload: &Value) -> bool {
     }
 
     let has_unseen_change = number("/status/observedGeneration") < number("/metadata/generation");
-    if has_unseen_change || pods.current > pods.desired {
+    if has_unseen_change || counts.current > counts.desired {
         return true;
     }
 
     let is_manual = text(workload, "/spec/updateStrategy/type") == "OnDelete";
     let partition = number("/spec/updateStrategy/rollingUpdate/partition");
-    !is_manual && pods.updated + partition < pods.current
+    // The pods below a StatefulSet's `partition` keep their old version.
+    !is_manual && counts.updated + partition < counts.current
 }
 
 #[cfg(test)]

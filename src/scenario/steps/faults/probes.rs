@@ -1,4 +1,11 @@
 //! Steps about how the readiness and liveness probes react to a Redis that is frozen or cut off.
+//!
+//! The *run* ([`SurvivalRun`]) injects the faults and polls the deployment. The *victim* is the
+//! Redis that the last fault hit, as it was before that fault. A *lasting* fault, such as a freeze,
+//! stays in effect until a step heals it.
+//!
+//! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
+//! failed step.
 
 use super::node::last_victim;
 use crate::{
@@ -19,6 +26,7 @@ use std::time::Duration;
 const MAX_PROBE_TIME: Duration = Duration::from_secs(15 * 60);
 /// The kubelet waits this long before it restarts a container that has crashed before.
 const RESTART_BACKOFF: Duration = Duration::from_secs(10);
+/// The least extra time that a probe gets beyond its own limit.
 const MIN_SLACK: Duration = Duration::from_secs(2);
 
 /// Whether the victim's container has been restarted or replaced.
@@ -45,11 +53,12 @@ fn serves(slices: &[Value], service: &str, address: &Value) -> bool {
 }
 
 /// Returns the longest time that a probe of Redis may take to see a failure, or `None` if there is
-/// no such probe. `name` is its field, such as `livenessProbe`.
-fn probe_limit(world: &World, name: &str) -> StepResult<Option<Duration>> {
+/// no such probe. `probe_field` names the probe, such as `livenessProbe`.
+fn probe_limit(world: &World, probe_field: &str) -> StepResult<Option<Duration>> {
     let object = world.stage.redis_object()?;
     let redis = world.stage.redis()?;
-    let Some(probe) = object.json.pointer(&format!("{}/{name}", redis.container_pointer())) else {
+    let Some(probe) = object.json.pointer(&format!("{}/{probe_field}", redis.container_pointer()))
+    else {
         return Ok(None);
     };
 
@@ -57,17 +66,19 @@ fn probe_limit(world: &World, name: &str) -> StepResult<Option<Duration>> {
     let limit = Duration::from_secs(seconds);
     if limit > MAX_PROBE_TIME {
         let message = format!(
-            "the fields of {name} give it {seconds} s, and no scenario waits longer than {} s",
+            "the fields of {probe_field} give it {seconds} s, and no scenario waits longer than \
+             {} s",
             MAX_PROBE_TIME.as_secs()
         );
-        let place = world.stage.place_of_field(&format!("/{name}"));
+        let place = world.stage.place_of_field(&format!("/{probe_field}"));
         return Err(Failure::broken(message).pointing_to(place));
     }
     Ok(Some(limit))
 }
 
-/// Adds up the initial delay, the rest of a period, `failureThreshold` more periods, and the
-/// timeout of the last attempt. A missing field has the default of Kubernetes.
+/// Returns the longest time until a probe reports a failure. That is the initial delay, the rest of
+/// a period, `failureThreshold` more periods, and the timeout of the last attempt. A missing field
+/// has the default of Kubernetes.
 fn detection_seconds(probe: &Value) -> u64 {
     let field =
         |name: &str, default: u64| probe.get(name).and_then(Value::as_u64).unwrap_or(default);
@@ -111,8 +122,9 @@ async fn it_leaves_the_service(world: &mut World) -> StepResult {
     let namespace = &redis.workload.namespace;
 
     let run = world.run().await?;
-    let since = match world.data.refusing_since {
-        Some(since) => since,
+    // For an isolated master, the time counts from when it began to refuse writes.
+    let clock_start = match world.data.refusing_since {
+        Some(refusing_since) => refusing_since,
         None => fault_began(world)?,
     };
     let victim = last_victim(&run)?;
@@ -121,7 +133,7 @@ async fn it_leaves_the_service(world: &mut World) -> StepResult {
     }
 
     let address = Value::from(victim.ip.as_str());
-    let timeout = with_slack(limit).saturating_sub(since.elapsed());
+    let timeout = with_slack(limit).saturating_sub(clock_start.elapsed());
     let goal = format!("{address} to leave the Service {service}");
     let poll = async |target: &dyn Target| {
         poll_endpoints(target, &run, &victim, &address, namespace, service).await
@@ -130,7 +142,7 @@ async fn it_leaves_the_service(world: &mut World) -> StepResult {
         return Err(blame_readiness_probe(world, &run, &victim, failure));
     }
 
-    let seconds = since.elapsed().as_secs_f64();
+    let seconds = clock_start.elapsed().as_secs_f64();
     world.stage.note(format!("the frozen Redis left the Service after {seconds:.1} s"));
     Ok(())
 }
@@ -145,8 +157,8 @@ async fn poll_endpoints(
     namespace: &str,
     service: &str,
 ) -> StepResult<Look<()>> {
-    // This is read first. A restarted container has left the Service because of its liveness probe,
-    // whatever its readiness was.
+    // The restart is read before the endpoints. A restarted container has left the Service because
+    // of its liveness probe, whatever its readiness probe said.
     let was_restarted = has_restarted(run, victim).await?;
     let slices = target.list("EndpointSlice", Some(namespace)).await?;
     if serves(&slices, service, address) {
@@ -190,9 +202,10 @@ fn blame_readiness_probe(
 
 /// Returns how long the container has to stop after this probe fails: the grace period of the
 /// probe, or else that of the pod.
-fn probe_grace_period(world: &World, probe: &str) -> StepResult<Duration> {
+fn probe_grace_period(world: &World, probe_field: &str) -> StepResult<Duration> {
     let redis = world.stage.redis()?;
-    let pointer = format!("{}/{probe}/terminationGracePeriodSeconds", redis.container_pointer());
+    let pointer =
+        format!("{}/{probe_field}/terminationGracePeriodSeconds", redis.container_pointer());
     match world.stage.redis_object()?.at(&pointer).and_then(Value::as_u64) {
         Some(seconds) => Ok(Duration::from_secs(seconds)),
         None => world.stage.redis_grace_period(),
@@ -214,7 +227,7 @@ async fn it_is_restarted(world: &mut World) -> StepResult {
     let limit = limit + probe_grace_period(world, "livenessProbe")?;
 
     let run = world.run().await?;
-    let since = fault_began(world)?;
+    let clock_start = fault_began(world)?;
     let victim = last_victim(&run)?;
     // Any other fault restarts the container without the probe.
     let is_frozen_or_isolated = run.is_under_lasting_fault(&victim) && !run.has_stopped_pods();
@@ -222,13 +235,15 @@ async fn it_is_restarted(world: &mut World) -> StepResult {
     let may_fail_probe = is_frozen_or_isolated || refuses_writes;
     world.require_premise(Premise::AtLeastOne("frozen or isolated Redis"), may_fail_probe);
 
-    let timeout = with_slack(limit).saturating_sub(since.elapsed());
+    let timeout = with_slack(limit).saturating_sub(clock_start.elapsed());
     Until::within(timeout)
         .on(run.target().changes())
         .met(format!("{} to be restarted", victim.pod), || poll_restart(&run, &victim))
         .await
         .map_err(|failure| failure.pointing_to(world.stage.place_of_field("/livenessProbe")))?;
-    world.stage.note(format!("it was restarted after {:.1} s", since.elapsed().as_secs_f64()));
+    world
+        .stage
+        .note(format!("it was restarted after {:.1} s", clock_start.elapsed().as_secs_f64()));
     Ok(())
 }
 
@@ -263,7 +278,8 @@ async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
     if world.engine.run.is_some() {
         let run = updated_run(world).await?;
         let pods_hit = run.observation.borrow().faults.last().map_or(1, |fault| fault.pods.len());
-        let redis_pods = run.expected_pods(false);
+        let are_sentinels = false;
+        let redis_pods = run.expected_pods(are_sentinels);
         let restarts = pods_hit.min(redis_pods).max(1);
         limit *= u32::try_from(restarts).unwrap_or(1);
 

@@ -1,9 +1,12 @@
-//! Records what each step did to the deployment. Checks read these records, and never ask which
-//! kind of step caused a fault.
+//! Records what each step of a scenario did to the deployment. Checks read these records, and never
+//! ask which kind of step caused a fault. Steps are identified by their index in the scenario.
 //!
-//! A fault is either injected, with proof that it happened, or is the effect of an "operation". An
-//! operation is a procedure, a variant or a command such as `SHUTDOWN`, whose effect only polls can
-//! show. Steps are identified by their index in the scenario.
+//! A fault is either injected, with proof that it happened, or is the effect of an *operation*. An
+//! operation is a shell procedure, a changed variant of the manifests that a step applies, or a
+//! command such as `SHUTDOWN`. Only polls can show its effect.
+//!
+//! The *run* ([`SurvivalRun`]) injects the faults and polls Redis. Its `tracker` watches the effect
+//! of the last operation, and the recovery from the last fault.
 
 use super::pods::PodWatch;
 use crate::{
@@ -26,7 +29,7 @@ use std::{
 pub(super) struct FaultRecord {
     /// When the step started, if it is a `When` that does more than wait.
     pub(super) started: Option<Instant>,
-    /// Whether the step failed. A team's Rust code may go on after that.
+    /// Whether the step failed. A scenario that a user drives from Rust code may go on after that.
     pub(super) has_failed: bool,
     /// When the step acted, after its preparations.
     pub(super) acted: Option<Instant>,
@@ -39,18 +42,19 @@ pub(super) struct FaultRecord {
     pub(super) on_redis: RedisImpact,
     /// The faults that the step injected before its last one.
     pub(super) earlier: Vec<EarlierFault>,
+    /// Tracks the pods of all workloads from the start of the step.
     pub(super) pods: PodWatch,
     /// Whether no rollout that the step caused is left to wait for.
     pub(super) is_rolled_out: bool,
     /// Whether the step ended an earlier fault.
     pub(super) is_healing: bool,
-    /// The first `Then` step after the fault.
+    /// The index of the first `Then` step after the fault.
     pub(super) checked_by: Option<usize>,
     /// Whether a step has checked the recovery from the fault against a time limit.
     pub(super) is_timed: bool,
 }
 
-/// A fault that the same step followed with another one.
+/// A fault after which the same step injected another one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlierFault {
     pub(super) began: Instant,
@@ -96,7 +100,7 @@ pub(crate) struct FaultTimeline {
     pub(in crate::scenario::steps) contents: Vec<Contents>,
     /// The pod that a step has accepted as the new master since the last fault.
     pub(super) promoted: Option<String>,
-    /// How many faults of the run are among the events.
+    /// How many of the run's faults have been added to `events` so far.
     recorded_faults: usize,
     /// The applications that are stopped, each with the replicas that it had.
     pub(in crate::scenario::steps) stopped: BTreeMap<ObjectKey, u64>,
@@ -108,7 +112,8 @@ pub(crate) struct FaultTimeline {
     /// Why the rollout of the last operation does not finish.
     pub(super) stuck_rollout: Option<String>,
     /// How often each Compose application without a restart policy had crashed before the first
-    /// fault, by the uid of its pod. A later pod has the count from when it was first seen running.
+    /// fault, by the uid of its pod. For a pod that appeared later, it is the count at the time
+    /// when the pod was first seen running.
     pub(super) crashes_before: BTreeMap<String, i64>,
 }
 
@@ -153,7 +158,8 @@ impl FaultTimeline {
         self.records.range(..step).any(|(_, record)| record.is_operation)
     }
 
-    /// Whether a step has run a program, and not only sent commands to Redis.
+    /// Whether a step has run a program, and not only sent commands to Redis. Pods are watched only
+    /// during a step that may end one.
     pub(in crate::scenario::steps) fn may_have_copied_files(&self) -> bool {
         self.records.values().any(|record| record.acted.is_some() && !record.pods.is_empty())
     }
@@ -163,22 +169,23 @@ impl FaultTimeline {
         self.records.range(step..).any(|(_, record)| record.on_redis == RedisImpact::Hit)
     }
 
-    /// Whether the last fault before the workload's last request was an operation that left its
-    /// processes running. The same processes then answered before and after the operation.
+    /// Whether an operation has left the workload's processes running, so that the same processes
+    /// answered requests before and after it. Only the last fault or operation before the
+    /// workload's last request counts.
     pub(super) fn has_spared(&self, workload: &ObjectKey) -> bool {
-        let Some(requests) = self.requests.get(workload) else { return false };
-        let Some(last_request) = requests.last() else { return false };
-        let mut earlier = self.records.range(..last_request);
+        let Some(request_steps) = self.requests.get(workload) else { return false };
+        let Some(last_request_step) = request_steps.last() else { return false };
+        let mut earlier_records = self.records.range(..last_request_step);
         let Some((step, record)) =
-            earlier.rfind(|(_, record)| record.is_operation || record.has_hit_anything())
+            earlier_records.rfind(|(_, record)| record.is_operation || record.has_hit_anything())
         else {
             return false;
         };
 
-        let previous_request = requests.range(..step).next_back().copied().unwrap_or(0);
+        let previous_request_step = request_steps.range(..step).next_back().copied().unwrap_or(0);
         record.is_operation
             && record.pods.watches(workload)
-            && !self.has_ended_since(workload, previous_request)
+            && !self.has_ended_since(workload, previous_request_step)
     }
 
     /// Whether this step or a later one has ended a process of the workload.
@@ -199,11 +206,11 @@ impl FaultTimeline {
     /// Returns `None` if that fault was checked before a later operation. The check is then about
     /// the operation, which had no effect on Redis.
     pub(super) fn awaiting_recovery(&mut self) -> Option<&mut FaultRecord> {
-        let last_operation =
+        let last_operation_step =
             self.records.iter().rfind(|(_, record)| record.is_operation).map(|(step, _)| *step);
         let record = self.last_redis_record()?;
-        if let Some(check) = record.checked_by
-            && last_operation.is_some_and(|operation| check < operation)
+        if let Some(check_step) = record.checked_by
+            && last_operation_step.is_some_and(|operation_step| check_step < operation_step)
         {
             return None;
         }
@@ -228,11 +235,13 @@ impl World {
             self.fault.promoted = None;
         }
 
+        // Each assumption is a way in which the faults so far have differed from real ones.
         self.stage.assumed.extend(run.dns_lookup_assumption());
         self.stage.assumed.extend(run.reboot_address_assumption());
         self.stage.assumed.extend(run.down_address_assumption());
         self.stage.assumed.extend(run.unfinished_setup_assumption());
 
+        // The tracker may have seen an injection, the effect of an operation, and a healing.
         let mut tracker = run.tracker.borrow_mut();
         if let Some(began) = tracker.injected.take() {
             record_injection(current(self), run, began, new_faults);
@@ -332,10 +341,16 @@ pub(crate) fn record_fault_healing(world: &mut World, description: &str) {
     add_event(world, EventKind::Healed, description, Duration::ZERO);
 }
 
-/// Records whether an application still has an item that it was given, such as the `tenant` with
-/// this name. `holder` is the application, and `item` the kind of item. Does nothing before the
-/// first fault.
-pub(crate) fn record_item(world: &mut World, holder: &str, item: &str, name: &str, is_kept: bool) {
+/// Records whether an application still has an item that it was given. `holder` is the application,
+/// `item_kind` says what the item is, such as a `tenant`, and `name` identifies it. Does nothing
+/// before the first fault.
+pub(crate) fn record_item(
+    world: &mut World,
+    holder: &str,
+    item_kind: &str,
+    name: &str,
+    is_kept: bool,
+) {
     if world.fault.events.is_empty() {
         return;
     }
@@ -346,7 +361,7 @@ pub(crate) fn record_item(world: &mut World, holder: &str, item: &str, name: &st
         None => {
             holders.push(Contents {
                 holder: holder.to_owned(),
-                item: item.to_owned(),
+                item: item_kind.to_owned(),
                 ..Contents::default()
             });
             holders.len() - 1
@@ -362,9 +377,10 @@ pub(crate) fn record_item(world: &mut World, holder: &str, item: &str, name: &st
     }
 }
 
-/// Adds an event that happened `ago` to the report's events and to the evidence.
-fn add_event(world: &mut World, kind: EventKind, description: &str, ago: Duration) {
-    let at = world.stage.evidence().clock().elapsed().saturating_sub(ago);
+/// Adds an event to the report's events and to the timeline file of the scenario. `age` is how long
+/// ago the event happened.
+fn add_event(world: &mut World, kind: EventKind, description: &str, age: Duration) {
+    let at = world.stage.evidence().clock().elapsed().saturating_sub(age);
     world.fault.events.push(Event { at, kind, what: description.to_owned() });
 
     let label = match kind {

@@ -1,8 +1,13 @@
 //! Steps that check how long Redis takes to recover.
 //!
 //! The time counts from the fault or its healing, however long the steps since then have taken. So
-//! a check relies on the polls that ran meanwhile: a [`Recovery`] holds the last poll that saw a
-//! problem, and the first one since which all is well.
+//! a check relies on the polls that the *run* ([`SurvivalRun`]) has made meanwhile. A [`Recovery`]
+//! holds the last poll that saw a problem (`missed_at`), and the first poll since which all is well
+//! (`held_since`). The real moment of recovery lies between the two.
+//!
+//! A *lasting* fault, such as a freeze, stays in effect until a step heals it. A *caveat* is a
+//! limitation that the report shows beside a pass. In the docs of a step, a sentence with "Fix …:"
+//! is the advice that users get if the step fails.
 
 use super::{
     failover::max_unreplicated_time,
@@ -34,7 +39,8 @@ const OVERTIME: Duration = Duration::from_secs(10);
 /// Two polls that follow each other are at most this far apart, even if a server is silent.
 const POLL_GAP: Duration = Duration::from_secs(2);
 
-/// Marks the fault as timed, and returns the moment from which its recovery counts.
+/// Notes that a step checks the recovery from the last fault against a limit, and returns the
+/// moment from which that recovery counts. Returns `None` if no fault awaits such a check.
 fn start_clock(world: &mut World) -> Option<Instant> {
     let record = world.fault.awaiting_recovery()?;
     record.is_timed = true;
@@ -44,8 +50,8 @@ fn start_clock(world: &mut World) -> Option<Instant> {
 /// Returns the timeout of a wait for the recovery. If polls have already seen the recovery, the
 /// wait gets enough time to confirm it.
 fn time_left(recovery: Recovery, began: Instant, limit: Duration) -> Duration {
-    let left = limit.saturating_sub(began.elapsed());
-    if recovery.held_since.is_some() { left.max(POLL_GAP) } else { left }
+    let remaining = limit.saturating_sub(began.elapsed());
+    if recovery.held_since.is_some() { remaining.max(POLL_GAP) } else { remaining }
 }
 
 /// Returns how long the recovery took. Fails unless polls show that it was in time. `problem`
@@ -85,7 +91,7 @@ fn time_earlier_faults(
     problem: &str,
 ) -> StepResult {
     let Some(record) = world.fault.awaiting_recovery() else { return Ok(()) };
-    let last_fault = record.recovery_start().unwrap_or_else(Instant::now);
+    let last_fault_at = record.recovery_start().unwrap_or_else(Instant::now);
     for EarlierFault { began, health } in record.earlier.clone() {
         let recovery = select_recovery(&health);
         let deadline = began + limit;
@@ -94,7 +100,7 @@ fn time_earlier_faults(
             // A recovery that no poll saw took at least until the last poll that missed it.
             let held_since = recovery.held_since.or(recovery.missed_at);
             time_taken(Recovery { held_since, ..recovery }, began, limit, problem)?;
-        } else if last_fault > deadline {
+        } else if last_fault_at > deadline {
             let reason =
                 "the step injected several faults, and did not wait for this recovery from each";
             fault_caveats::add_caveat(world, "timing only the last fault", reason);
@@ -109,6 +115,7 @@ fn is_evident(impact: RedisImpact, recovery: Recovery) -> bool {
     impact == RedisImpact::Hit || !recovery.missed_for.is_zero()
 }
 
+/// Adds a caveat if the fault has shown no more effect than a busy machine could have caused.
 fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
     world.record_faults(run);
     let recovered = run.tracker.borrow().health.recovered;
@@ -143,26 +150,30 @@ pub(super) async fn check_ready_within_limit_from(
     let ready_so_far = updated_run(world).await?.tracker.borrow().health.ready;
     let Some(began) = start_clock(world) else {
         if world.fault.has_operation_before(world.step) {
-            fault_caveats::qualify_unless_redis_was_hit(world, 0);
+            let first_step = 0;
+            fault_caveats::qualify_unless_redis_was_hit(world, first_step);
         }
         return world.redis_becomes_ready(Some(limit)).await;
     };
 
-    set_recovery_limit(world, began, limit, source, None);
+    let place = None;
+    set_recovery_limit(world, began, limit, source, place);
     world.redis_becomes_ready(Some(time_left(ready_so_far, began, limit))).await?;
 
     let run = world.run().await?;
     let ready = run.tracker.borrow().health.ready;
     let problem = "Redis was not ready";
-    let took =
-        time_taken(ready, began, limit, problem).map_err(|late| unless_stalled(&run, late))?;
+    let recovery_time = time_taken(ready, began, limit, problem)
+        .map_err(|failure| unless_stalled(&run, failure))?;
     time_earlier_faults(world, |health| health.ready, limit, problem)
-        .map_err(|late| unless_stalled(&run, late))?;
+        .map_err(|failure| unless_stalled(&run, failure))?;
 
     qualify_unless_fault_is_evident(world, &run);
     fault_caveats::qualify_restart_without_policy(world, &run)?;
     world.record_redis_recovery();
-    world.stage.note(format!("ready and answering {:.1} s after the fault", took.as_secs_f64()));
+    world
+        .stage
+        .note(format!("ready and answering {:.1} s after the fault", recovery_time.as_secs_f64()));
     Ok(())
 }
 
@@ -175,8 +186,8 @@ async fn redis_is_ready(world: &mut World, limit: words::Duration) -> StepResult
 }
 
 /// Waits until a lasting fault is old enough for the master to refuse writes, if it leaves the
-/// master too few replicas. A master with `min-replicas-to-write` misses its replicas only after
-/// `min-replicas-max-lag`.
+/// master too few replicas. A master with `min-replicas-to-write` notices that replicas are gone
+/// only after `min-replicas-max-lag`.
 pub(in crate::scenario::steps) async fn await_delayed_refusal(
     world: &mut World,
     run: &SurvivalRun,
@@ -198,9 +209,9 @@ fn may_lack_replicas(run: &SurvivalRun) -> bool {
     }
 
     let setting = run.observation.borrow().shards[0].config.get("min-replicas-to-write").cloned();
-    let needed: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
+    let required_replicas: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
     // A fault without victims cuts links between any of the pods.
-    let unaffected = if run.pods_under_lasting_faults().is_empty() {
+    let unaffected_replicas = if run.pods_under_lasting_faults().is_empty() {
         0
     } else {
         run.view()
@@ -208,7 +219,7 @@ fn may_lack_replicas(run: &SurvivalRun) -> bool {
             .filter(|(replica, _)| !run.is_under_lasting_fault(replica))
             .count()
     };
-    unaffected < needed
+    unaffected_replicas < required_replicas
 }
 
 declare!(redis_recovers: ChecksRecovery, IgnoresData);
@@ -224,17 +235,19 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
         return Err(Failure::broken("no earlier step injected a fault"));
     }
 
-    let clock = start_clock(world);
-    world.require_premise(Premise::Fault, clock.is_some());
-    let began = clock.unwrap_or_else(Instant::now);
-    set_recovery_limit(world, began, limit, "the document", None);
+    let recovery_start = start_clock(world);
+    world.require_premise(Premise::Fault, recovery_start.is_some());
+    let began = recovery_start.unwrap_or_else(Instant::now);
+    let place = None;
+    set_recovery_limit(world, began, limit, "the document", place);
     await_delayed_refusal(world, &run).await?;
 
     let timeout = time_left(recovery_of(&run), began, limit);
-    let settling = await_recovery(&run, timeout).await?;
+    let final_state = await_recovery(&run, timeout).await?;
     let problem = "Redis has not recovered";
     let message = format!("{problem} after {:.1} s", limit.as_secs_f64());
-    if let Err(failure) = world.ensure_settled(&run, &message, settling).await {
+    if let Err(failure) = world.ensure_settled(&run, &message, final_state).await {
+        // Under a mutant (a deliberate mistake in the manifests), there is no overtime.
         let may_be_late = failure.is_violation() && world.stage.case.mutant.is_none();
         if may_be_late && recovers_in_overtime(&run).await {
             return Err(failure.due_to(Some(Circumstance::Late)));
@@ -242,7 +255,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
         return Err(failure);
     }
 
-    let took = time_taken(recovery_of(&run), began, limit, problem)
+    let recovery_time = time_taken(recovery_of(&run), began, limit, problem)
         .map_err(|late| unless_stalled(&run, late))?;
     if !run.has_lasting_fault() {
         time_earlier_faults(world, |health| health.recovered, limit, problem)
@@ -253,7 +266,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     qualify_unless_fault_is_evident(world, &run);
     fault_caveats::qualify_restart_without_policy(world, &run)?;
     world.record_redis_recovery();
-    world.stage.note(format!("recovered after {:.1} s", took.as_secs_f64()));
+    world.stage.note(format!("recovered after {:.1} s", recovery_time.as_secs_f64()));
     Ok(())
 }
 
@@ -272,7 +285,7 @@ async fn await_recovery(run: &SurvivalRun, limit: Duration) -> StepResult<Settle
 }
 
 async fn recovers_in_overtime(run: &SurvivalRun) -> bool {
-    await_recovery(run, OVERTIME).await.is_ok_and(|settling| settling.problems.is_empty())
+    await_recovery(run, OVERTIME).await.is_ok_and(|final_state| final_state.problems.is_empty())
 }
 
 /// The outages that the last fault has caused so far. A time limit on the answer to a later request
@@ -283,14 +296,16 @@ pub(in crate::scenario::steps) struct Downtime {
     pub(in crate::scenario::steps) step: usize,
     /// How long polls saw no master that answers.
     pub(in crate::scenario::steps) master: Duration,
-    /// The same with the gaps between the polls, which can be seconds on a busy machine.
+    /// An upper bound of the master's downtime. It includes the gaps between the polls, which can
+    /// be seconds on a busy machine.
     master_at_most: Duration,
     /// How long each application had no ready pod.
     pub(in crate::scenario::steps) workloads: BTreeMap<ObjectKey, Duration>,
 }
 
 impl Downtime {
-    /// Leaves out an outage that still lasts, and one of the master that a step has already timed.
+    /// Returns the outages since the last fault or healing. It leaves out an outage that still
+    /// lasts, and an outage of the master that a step has already checked against a limit.
     pub(in crate::scenario::steps) fn from_last_fault(world: &World) -> Self {
         let records = &world.fault.records;
         let Some((step, record)) = records.iter().rfind(|(_, record)| is_fault_or_healing(record))

@@ -1,7 +1,9 @@
 //! Adds a caveat to a passing scenario for each Compose application that the run started again
 //! after a crash. Without a restart policy, Docker would have left it stopped.
 //!
-//! The crashes are read from the kubelet's events, which outlast later exits and the pod itself.
+//! A *caveat* is a limitation that the report shows beside a pass. Compose services run as pods
+//! here, so the crashes are read from the kubelet's events, which outlast later exits and the pod
+//! itself.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
@@ -48,7 +50,7 @@ pub(super) async fn record_crash_counts(world: &mut World) {
         world.fault.crashes_before.clear();
     }
 
-    // The step itself reports a target that does not answer.
+    // An error is ignored here: if the cluster does not answer, the step itself reports that.
     let applications = services_without_policy(&world.stage).await.unwrap_or_default();
     for application in &applications {
         for uid in &application.running_pods {
@@ -68,7 +70,8 @@ pub(super) async fn qualify_pass(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Returns `None` if the application never crashed, or if it only crashes and no step names it.
+/// Returns the caveat for one application. Returns `None` if the application never crashed, or if
+/// it never got past its crashes and no step names it.
 fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<Assumption> {
     let last_crash = application.crash_events.last()?;
     let service = &application.service;
@@ -82,9 +85,11 @@ fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<A
 
     let crashes_before = &world.fault.crashes_before;
     let is_after_fault = world.fault.began().is_some()
-        && crashes_before.iter().any(|(uid, before)| application.crash_count(uid) > *before);
-    // A crash after a fault takes the verdict away if a step has named the service. Any other crash
-    // only qualifies the verdict.
+        && crashes_before
+            .iter()
+            .any(|(uid, earlier_count)| application.crash_count(uid) > *earlier_count);
+    // After a fault, the crash of a service that a step has named voids the pass (`Decides`). With
+    // any other crash the pass counts, and the report shows the caveat (`Helps`).
     let effect = if is_after_fault && is_named_by_step {
         VerdictEffect::Decides
     } else {
@@ -92,24 +97,24 @@ fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<A
     };
 
     let name = service.written_name();
-    let exit = text(last_crash, "/message");
-    let when = if is_after_fault { " after the fault" } else { "" };
-    let doubt = if !is_after_fault && may_start_too_early(service) {
+    let exit_message = text(last_crash, "/message");
+    let timing = if is_after_fault { " after the fault" } else { "" };
+    let startup_note = if !is_after_fault && may_start_too_early(service) {
         ", though its wait for the `condition` of `depends_on` may avoid the crash"
     } else {
         ""
     };
     let policy = if application.has_completed { "on-failure" } else { "unless-stopped" };
     let reason = format!(
-        "service {name} {exit}{when}; the run started it again, and Docker would not{doubt}; set \
-         `restart: {policy}`"
+        "service {name} {exit_message}{timing}; the run started it again, and Docker would \
+         not{startup_note}; set `restart: {policy}`"
     );
     let summary = format!("with {name} restarted by the test");
     Some(Assumption::new(AssumptionKind::Caveat, effect, summary, reason))
 }
 
-/// Whether the service has a `condition` in `depends_on`. Docker waits for it, and the first start
-/// in a run does not.
+/// Whether the service has a `condition` in `depends_on`. Docker waits for that condition, but the
+/// first start in a test run does not.
 fn may_start_too_early(service: &Object) -> bool {
     service.compose_lifecycle().is_some_and(|lifecycle| {
         lifecycle
@@ -121,17 +126,18 @@ fn may_start_too_early(service: &Object) -> bool {
 
 async fn services_without_policy(stage: &ScenarioStage) -> StepResult<Vec<ServiceWithoutPolicy>> {
     let Some(target) = stage.existing_target() else { return Ok(Vec::new()) };
-    let Ok(set) = stage.set() else { return Ok(Vec::new()) };
+    let Ok(manifests) = stage.set() else { return Ok(Vec::new()) };
 
     let services: Vec<&Object> =
-        set.objects.iter().filter(|object| never_restarts(object)).collect();
+        manifests.objects.iter().filter(|object| never_restarts(object)).collect();
     if services.is_empty() {
         return Ok(Vec::new());
     }
 
     let roles = stage.roles()?;
-    // A set-up is expected to fail on a cluster that is formed, and has findings of its own.
-    let setups = cluster_setups(&set, &roles);
+    // A service that sets up a Redis Cluster is expected to fail once the cluster is formed. Its
+    // problems are reported separately.
+    let setups = cluster_setups(&manifests, &roles);
 
     let mut applications = Vec::new();
     for service in services {
@@ -165,7 +171,8 @@ async fn services_without_policy(stage: &ScenarioStage) -> StepResult<Vec<Servic
     Ok(applications)
 }
 
-/// Whether the event reports a crash of this service. Its container has the name of its workload.
+/// Whether the event reports a crash of this service. A service's container has the name of its
+/// workload.
 fn is_crash_of(event: &Value, service: &Object) -> bool {
     let field_path = format!("spec.containers{{{}}}", service.name());
     event["reason"] == RETRIED_CRASH && text(event, "/involvedObject/fieldPath") == field_path

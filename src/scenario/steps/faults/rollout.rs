@@ -1,4 +1,9 @@
-//! Steps about a rollout of Redis.
+//! Steps that restart Redis by a rollout, and check that the old and the new Redis never served at
+//! the same time.
+//!
+//! The *run* ([`SurvivalRun`]) injects the rollout and polls the deployment. Its `observation`
+//! keeps the result of each poll (a *view*) and the logs. In the docs of a step, a sentence with
+//! "Fix …:" is the advice that users get if the step fails.
 
 use crate::{
     base::assumption::VerdictTopic,
@@ -15,22 +20,24 @@ declare!(redis_is_rolled_out: InjectsFault);
 /// Restarts Redis as `kubectl rollout restart` does, and waits until only new pods run.
 #[when("Redis is rolled out")]
 async fn redis_is_rolled_out(world: &mut World) -> StepResult {
+    // Wait until the servers know each other. The verdict depends on how Redis behaves when it is
+    // asked to stop.
     world.steady_run().await?;
     world.stage.assumed.touch(VerdictTopic::Stop);
-    let injected = inject_event(world, Event::Rollout).await;
+    let injection_result = inject_event(world, Event::Rollout).await;
 
     // A stuck rollout is reported before any failure of the injection.
     let stuck_reason = world.run().await?.observation.borrow().stuck_rollout.clone();
     if let Some(reason) = stuck_reason {
-        let strategy = world.stage.redis_object()?.place_of("/spec/strategy");
+        let strategy_place = world.stage.redis_object()?.place_of("/spec/strategy");
         let message = format!("the rollout does not finish: {reason}");
-        return Err(
-            Failure::violated_at(strategy, message).titled("the rollout of Redis does not finish")
-        );
+        return Err(Failure::violated_at(strategy_place, message)
+            .titled("the rollout of Redis does not finish"));
     }
-    injected?;
+    injection_result?;
 
-    world.redis_becomes_ready(None).await
+    let timeout = None;
+    world.redis_becomes_ready(timeout).await
 }
 
 /// Fails if two Redis answered one poll, or their logs overlap. With `logfile` or
@@ -46,8 +53,8 @@ async fn never_did_two_redis_serve(world: &mut World) -> StepResult {
     run.collect_evidence().await?;
 
     let Some(evidence) = find_overlap(&run) else { return Ok(()) };
-    let strategy = world.stage.redis_object()?.place_of("/spec/strategy");
-    Err(Failure::violated_at(strategy, format!("two Redis served at once: {evidence}"))
+    let strategy_place = world.stage.redis_object()?.place_of("/spec/strategy");
+    Err(Failure::violated_at(strategy_place, format!("two Redis served at once: {evidence}"))
         .titled("two Redis served at once during the rollout"))
 }
 
@@ -60,10 +67,10 @@ fn find_overlap(run: &SurvivalRun) -> Option<String> {
 
     // Polls miss an overlap that is short, or during which one Redis answers late.
     let container = &run.plan.redis.server.id.name;
-    let [old, new] =
+    let [old_log, new_log] =
         logs::overlap(observation.logs.iter().filter(|log| log.container == *container))?;
     Some(format!(
         "their logs show that {} accepted connections before {} stopped",
-        new.pod, old.pod
+        new_log.pod, old_log.pod
     ))
 }

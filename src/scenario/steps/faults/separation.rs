@@ -2,6 +2,9 @@
 //!
 //! On a cluster with free nodes, pods may land on different nodes without any rule. So a step that
 //! sees them apart also asks whether the manifests require that.
+//!
+//! A *spreading term* is an anti-affinity term of a pod, required or preferred, or one of its
+//! topology spread constraints.
 
 use crate::manifest::{
     ManifestSet, json,
@@ -20,9 +23,10 @@ const REQUIRED_ANTI_AFFINITY: &str =
 pub(super) enum PodSeparation {
     /// No rule keeps them apart.
     Chance,
-    /// A rule that has no effect unless the nodes have this label.
+    /// A rule whose `topologyKey` is this unusual label. It has no effect unless the nodes have the
+    /// label.
     NodeLabel(String),
-    /// A rule that gives way when nodes are scarce.
+    /// A rule that the scheduler ignores when nodes are scarce.
     Preference,
     /// The scheduler cannot put them on one node.
     Required,
@@ -30,15 +34,15 @@ pub(super) enum PodSeparation {
 
 impl PodSeparation {
     /// Returns the weakest separation between any two of the pods.
-    pub(super) fn weakest_among(set: &ManifestSet, pods: &[Value]) -> Self {
+    pub(super) fn weakest_among(manifests: &ManifestSet, pods: &[Value]) -> Self {
         let mut weakest = Self::Required;
         for (index, pod) in pods.iter().enumerate() {
             for other in &pods[..index] {
                 if cannot_share_node(pod, other) {
                     continue;
                 }
-                let strongest =
-                    Self::requested_by(set, pod, other).max(Self::requested_by(set, other, pod));
+                let strongest = Self::requested_by(manifests, pod, other)
+                    .max(Self::requested_by(manifests, other, pod));
                 weakest = weakest.min(strongest);
             }
         }
@@ -46,15 +50,15 @@ impl PodSeparation {
     }
 
     /// Returns the strongest rule by which `pod` avoids `other`.
-    pub(super) fn requested_by(set: &ManifestSet, pod: &Value, other: &Value) -> Self {
-        let terms = spreading_terms(pod).filter(|term| selects(set, term, pod, other));
+    pub(super) fn requested_by(manifests: &ManifestSet, pod: &Value, other: &Value) -> Self {
+        let terms = spreading_terms(pod).filter(|term| selects(manifests, term, pod, other));
         terms.map(|term| Self::from_term(term, pod)).max().unwrap_or(Self::Chance)
     }
 
     fn from_term(term: &Value, pod: &Value) -> Self {
-        let key = json::text(term, "/topologyKey");
-        if !TOPOLOGY_KEYS.contains(&key) {
-            Self::NodeLabel(key.to_owned())
+        let topology_key = json::text(term, "/topologyKey");
+        if !TOPOLOGY_KEYS.contains(&topology_key) {
+            Self::NodeLabel(topology_key.to_owned())
         } else if json::list(pod, REQUIRED_ANTI_AFFINITY).contains(term) {
             Self::Required
         } else {
@@ -64,7 +68,7 @@ impl PodSeparation {
 }
 
 /// Whether a spreading term of the pod `owner` selects `other`, by its labels and its namespace.
-fn selects(set: &ManifestSet, term: &Value, owner: &Value, other: &Value) -> bool {
+fn selects(manifests: &ManifestSet, term: &Value, owner: &Value, other: &Value) -> bool {
     if !selector::matches(&term["labelSelector"], json::labels(other)) {
         return false;
     }
@@ -75,11 +79,12 @@ fn selects(set: &ManifestSet, term: &Value, owner: &Value, other: &Value) -> boo
         return namespace == json::text(owner, "/metadata/namespace");
     }
 
-    let mut namespace_labels = set
+    let mut namespace_labels = manifests
         .of_kind("Namespace")
         .find(|object| object.name() == namespace)
         .map(|object| json::labels(&object.json).clone())
         .unwrap_or_default();
+    // Kubernetes gives each namespace a label with its name.
     namespace_labels.insert(NAMESPACE_NAME.into(), namespace.into());
     listed_namespaces.iter().any(|name| name == namespace)
         || selector::matches(&term["namespaceSelector"], &namespace_labels)
