@@ -1,5 +1,9 @@
-//! The details that a verdict gives with a violation: the fix, the section of the document that
-//! states the guarantee, the lines to edit, and build errors that were repaired in a copy.
+//! The details that the result of a run (its *verdict*) gives with a violation: the fix, the
+//! citation, the lines to edit, and build errors that were repaired in a copy.
+//!
+//! A *guarantee* is a promise about the deployment, which scenarios test. Its *citation* is the
+//! section of a design document that states it. A *finding* is one reported problem, and a *rule*
+//! is a check of this program that finds the cause of a problem.
 
 use super::{
     Reported, ScenarioResult, Verdict,
@@ -29,7 +33,8 @@ impl Fix {
     /// text nor a correction.
     pub(crate) fn joined<'f>(fixes: impl IntoIterator<Item = &'f Self>) -> Option<Self> {
         let mut texts = Vec::new();
-        let mut merged = Self::advice(String::new(), true);
+        let is_safe_for_existing_data = true;
+        let mut merged = Self::advice(String::new(), is_safe_for_existing_data);
 
         for fix in fixes {
             merged.safe_for_existing_data &= fix.safe_for_existing_data;
@@ -51,18 +56,19 @@ impl Fix {
 }
 
 impl ScenarioResult {
-    /// The errors that rules found. Without any, a violation has one error with the id of its
-    /// guarantee.
+    /// Returns the errors that rules found. If no rule explains a violation, the scenario has only
+    /// one error, whose id is that of its guarantee. That error is left out here.
     pub(crate) fn causes(&self) -> impl Iterator<Item = &Finding> {
         self.errors().filter(|error| error.id != self.guarantee)
     }
 
-    /// The section of the document that states the violated guarantee.
+    /// Returns the section of the document that states the violated guarantee.
     pub(crate) fn citation(&self) -> Option<&Citation> {
         self.errors().find_map(|error| error.citation.as_deref())
     }
 
-    /// The lines to edit: the scenario's own list or, if that is empty, the lines of its errors.
+    /// Returns the lines to edit: the scenario's own list or, if that is empty, the lines of its
+    /// errors.
     pub(crate) fn lines_to_edit(&self) -> impl Iterator<Item = &Place> {
         let places: Vec<&Place> = if self.manifests.is_empty() {
             self.errors().filter_map(|error| error.place.as_ref()).collect()
@@ -74,23 +80,24 @@ impl ScenarioResult {
 }
 
 impl Verdict {
-    /// The errors after which the run went on with a repaired copy. Each fails the run.
+    /// Returns the errors after which the run went on with a repaired copy of the manifests. Each
+    /// fails the run.
     pub(crate) fn build_errors(&self) -> Vec<Reported> {
         self.findings().into_iter().filter(|reported| reported.finding.repaired_in_copy).collect()
     }
 
-    /// The errors that no scenario reports. Each fails the run.
+    /// Returns the errors that no scenario reports. Each fails the run.
     pub(crate) fn other_errors(&self) -> impl Iterator<Item = &Reported> {
         self.other_findings.iter().filter(|reported| reported.finding.severity == Severity::Error)
     }
 
-    /// The errors that reports cannot show with a guarantee.
+    /// Returns the errors that belong to no guarantee, so that reports must show them separately.
     pub(crate) fn errors_without_guarantee(&self) -> Vec<Reported> {
         self.build_errors().into_iter().chain(self.other_errors().cloned()).collect()
     }
 
     /// Gives each citation its lines in the documents, and warns of the sections that are not
-    /// found.
+    /// found. `coverage` has looked up the citations of one system.
     pub(crate) fn locate_citations(&mut self, coverage: &Coverage) {
         for scenario in &mut self.scenarios {
             if scenario.system == coverage.system {
@@ -105,6 +112,7 @@ fn fill_in_citations(scenario: &mut ScenarioResult, coverage: &Coverage) {
     let located = coverage.citations.get(&scenario.guarantee);
     for finding in &mut scenario.findings {
         let Some(citation) = &finding.citation else { continue };
+        // This flag belongs to the step that failed, so it is not taken from the located citation.
         let added_by_us = citation.added_by_us;
         finding.citation =
             located.map(|located| Box::new(Citation { added_by_us, ..located.clone() }));
@@ -116,6 +124,8 @@ fn warn_of_mismatches(scenario: &mut ScenarioResult, coverage: &Coverage) {
     for CitationMismatch { id, text, place, fix } in mismatches {
         let warning =
             Finding::warning(id, scenario.guarantee.clone(), text.clone(), Some(place.clone()));
-        scenario.findings.push(Finding { fix: Some(Fix::advice(fix.clone(), true)), ..warning });
+        let is_safe_for_existing_data = true;
+        let fix = Fix::advice(fix.clone(), is_safe_for_existing_data);
+        scenario.findings.push(Finding { fix: Some(fix), ..warning });
     }
 }

@@ -1,5 +1,8 @@
-//! Guarantees that could not be tried because of another fault. They fail the run as violated ones
-//! do, and reports list them separately.
+//! Marks and counts the guarantees that are *blocked*: they could not be tried because of another
+//! fault, such as a Redis that does not start.
+//!
+//! A *guarantee* is a promise about the deployment, which one or more scenarios test. A blocked
+//! guarantee fails the run as a violated one does, but reports list it separately.
 
 use super::{
     Cause, Guarantee, Outcome, ScenarioResult, Verdict,
@@ -20,7 +23,7 @@ impl ScenarioResult {
         }
     }
 
-    /// Whether it failed by a fault that its guarantee is not about.
+    /// Whether the scenario failed because of a fault that its guarantee is not about.
     pub(crate) fn is_blocked(&self) -> bool {
         self.gap == Some(GuaranteeGap::Blocked)
     }
@@ -29,14 +32,17 @@ impl ScenarioResult {
     pub(super) fn first_line(&self) -> &str {
         let reason = match &self.cause {
             Some(cause) => cause.text.as_str(),
-            None => step_and_message(&self.outcome).1,
+            None => {
+                let (_step, message) = step_and_message(&self.outcome);
+                message
+            }
         };
         reason.lines().next().unwrap_or_default()
     }
 }
 
 impl Finding {
-    /// A fault that blocks guarantees, as `gate` lists it.
+    /// Returns the finding with which the command `gate` lists a fault that blocks guarantees.
     pub(super) fn blocker(text: &str, place: Option<Place>) -> Self {
         Self {
             severity: Severity::Error,
@@ -47,7 +53,7 @@ impl Finding {
 }
 
 impl<'v> Guarantee<'v> {
-    /// Its first failed scenario, if all that failed are blocked.
+    /// Returns the first failed scenario of the guarantee, if all its failed scenarios are blocked.
     pub(crate) fn blocked_by(&self) -> Option<&'v ScenarioResult> {
         let scenarios = self.scenarios.iter().copied();
         let mut failed =
@@ -56,20 +62,21 @@ impl<'v> Guarantee<'v> {
         (first.is_blocked() && failed.all(ScenarioResult::is_blocked)).then_some(first)
     }
 
-    /// Whether it failed only by faults that it is not about.
+    /// Whether the guarantee failed only because of faults that it is not about.
     pub(crate) fn is_blocked(&self) -> bool {
         self.blocked_by().is_some()
     }
 }
 
 impl Verdict {
-    /// How many guarantees are blocked. [`Verdict::counts`] has them among the violated ones.
+    /// Returns the number of blocked guarantees. [`Verdict::counts`] counts them as violated.
     pub(crate) fn blocked(&self) -> usize {
         self.guarantees().iter().filter(|guarantee| guarantee.is_blocked()).count()
     }
 
-    /// A scenario that passed only without a crashing container, if no scenario failed by that
-    /// crash. The run fails all the same.
+    /// Returns a scenario that passed only because the run took out a crashing container, with that
+    /// crash as the cause. A crash that another scenario reports as its failure is skipped. Such a
+    /// crash fails the run, although the scenario passed.
     pub(crate) fn bypassed_fault(&self) -> Option<(&ScenarioResult, &Cause)> {
         for scenario in &self.scenarios {
             if scenario.outcome == Outcome::Passed

@@ -1,14 +1,18 @@
-//! The cause of a scenario that did not pass. Guarantees with the same cause fail for the same
-//! reason, so a report shows that cause once.
+//! The cause of a scenario that did not pass.
+//!
+//! One fault often makes the scenarios of several guarantees (promises about the deployment) fail.
+//! A report compares their causes, so that it shows such a fault only once.
 
 use super::{Outcome, ScenarioResult, Standing};
 use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
 
-/// Begins the message of a blocked scenario, for readers of JSON and JUnit.
+/// Begins the message of a blocked scenario, for readers of JSON and JUnit. A scenario is blocked
+/// if it failed because of a fault that its guarantee is not about.
 pub(super) const BLOCKED: &str = "blocked: ";
 
-/// The reason, without the pod, the time and the port of a single try.
+/// Why a scenario did not pass. It leaves out what differs between two attempts: the pod, the time
+/// and the port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
     /// One sentence: `Sentinel does not start: container sentinel ends with exit code 1`.
@@ -22,12 +26,12 @@ pub struct Cause {
 }
 
 impl ScenarioResult {
-    /// Whether both ended for the same reason.
+    /// Whether both scenarios belong to the same system and ended for the same reason.
     pub(crate) fn has_same_cause_as(&self, other: &Self) -> bool {
         self.system == other.system && CauseKey::for_scenario(self) == CauseKey::for_scenario(other)
     }
 
-    /// Whether it was not tried since the manifests do not contain what it is about.
+    /// Whether the scenario was skipped because the manifests do not contain what it is about.
     #[must_use]
     pub fn is_absent(&self) -> bool {
         matches!(self.outcome, Outcome::Skipped { .. })
@@ -38,8 +42,10 @@ impl ScenarioResult {
 /// A key that is equal for two scenarios that ended for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CauseKey {
+    /// The kind of outcome, such as violated or not tested.
     standing: Standing,
     text: String,
+    /// The lines of the manifests that the outcome refers to.
     manifests: Vec<Place>,
 }
 
@@ -50,15 +56,20 @@ impl CauseKey {
         let text = match (&scenario.cause, &scenario.outcome) {
             (_, Outcome::Passed) => return None,
             (Some(cause), _) => cause.text.clone(),
+            // If rules have found the cause, their ids identify it.
             (None, Outcome::Failed { .. }) if scenario.causes().next().is_some() => {
                 scenario.causes().map(|error| error.id.as_str()).collect()
             }
             (None, Outcome::Unsupported { capability, reason }) => {
                 format!("{capability}: {reason}")
             }
-            // Lines for the config file differ even if only a number does.
+            // A reason of several lines suggests lines for the config file. Two such suggestions
+            // are different even if only a number differs, so numbers are not masked.
             (None, Outcome::Skipped { reason }) if reason.contains('\n') => reason.clone(),
-            (None, outcome) => mask_numbered_words(step_and_message(outcome).1),
+            (None, outcome) => {
+                let (_step, message) = step_and_message(outcome);
+                mask_numbered_words(message)
+            }
         };
         Some(Self { standing, text, manifests: scenario.manifests.clone() })
     }
@@ -67,7 +78,7 @@ impl CauseKey {
 /// Replaces each word that has a digit by `#`.
 ///
 /// That hides the pods, times, addresses and ports, which differ from one attempt to the next. It
-/// also hides lines of the manifests, so those are compared separately.
+/// also hides locations such as `redis.yaml:12`, so those are compared separately.
 pub(crate) fn mask_numbered_words(text: &str) -> String {
     let has_digit = |word: &str| word.contains(|letter: char| letter.is_ascii_digit());
     let mut words = Vec::new();

@@ -1,15 +1,19 @@
-//! Why an event that kept its writes does not prove that they survive. Such a result meets no
-//! requirement about data.
+//! The reasons why a run in which Redis kept its writes at a fault may still not prove that they
+//! always survive it.
+//!
+//! A result with such a *doubt* does not satisfy any requirement about data, such as `--require`.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// Why a run that lost no writes proves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Doubt {
     /// The manifests have a race that can lose writes.
     Race,
-    /// The scenario ran again, and an earlier attempt may have lost writes.
+    /// The scenario ran again, and the writes of an earlier attempt could not be read back. That
+    /// attempt may have lost some.
     UnreadAttempt,
     /// The scenario ran again, and an earlier attempt lost writes before it reached a check that
     /// may forbid that.
@@ -17,6 +21,7 @@ pub(crate) enum Doubt {
 }
 
 impl Doubt {
+    /// Returns the sentence that tells the user how to get a result without this doubt.
     pub(super) fn remedy(self) -> &'static str {
         match self {
             Self::Race => "Fix the warning about the race.",

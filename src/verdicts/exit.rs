@@ -1,4 +1,13 @@
 //! Chooses the exit code of a run, with a reason in one sentence. No other module chooses one.
+//!
+//! There are three kinds of runs:
+//!
+//! * A run of *guarantees*: promises about the deployment, each tested by scenarios. The *standing*
+//!   of a guarantee is its status, such as violated or not proven.
+//! * A run of *events*: faults such as a killed pod. The *fate* of an event says whether the
+//!   acknowledged writes survived it.
+//! * A run of *mutants*: deliberate faults in the manifests, which a guarantee must notice. The
+//!   *baseline* is the run of the unchanged manifests.
 
 use super::{
     Fate, Guarantee, Mutation, Outcome, Standing, Verdict,
@@ -9,7 +18,8 @@ use super::{
 use serde::Serialize;
 use std::{collections::BTreeSet, fmt, process::ExitCode};
 
-/// Keeps a value and the doc comment beside each variant, so that help, docs, features and reports
+/// Defines an enum whose variants each have a value, and makes that value and the variant's doc
+/// comment available at run time. The help, the docs, the feature files and the reports then all
 /// say the same.
 macro_rules! documented {
     ($(#[$attribute:meta])* $of:ident, $value:ident: $type:ty { $($(#[doc = $doc:literal])+ $name:ident = $literal:literal,)+ }) => {
@@ -67,7 +77,7 @@ documented! {
     }
 }
 
-/// As in JSON: `violated`.
+/// Writes the name that JSON reports use, such as `violated`.
 impl fmt::Display for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
@@ -101,11 +111,12 @@ pub struct Ending {
 }
 
 impl Ending {
-    /// The last line of a report: `not tested (exit 4): A-1`. `paint` colours its first words.
+    /// Returns the last line of a report, such as `not tested (exit 4): A-1`. `paint` colours the
+    /// label at its start.
     pub(crate) fn summary_line(&self, paint: impl FnOnce(String) -> String) -> String {
-        let words = self.exit.label();
-        let reason = self.reason.strip_prefix(&format!("{words}: ")).unwrap_or(&self.reason);
-        format!("{} (exit {}): {reason}", paint(words), self.exit.code())
+        let label = self.exit.label();
+        let reason = self.reason.strip_prefix(&format!("{label}: ")).unwrap_or(&self.reason);
+        format!("{} (exit {}): {reason}", paint(label), self.exit.code())
     }
 
     fn new(exit: Exit, reason: impl Into<String>) -> Self {
@@ -134,7 +145,8 @@ impl Verdict {
         if self.scenarios.is_empty() {
             return Ending::new(Exit::Undecided, "nothing was selected, so nothing ran");
         }
-        if self.scenarios.iter().all(|scenario| scenario.survival.is_some()) {
+        let is_run_of_events = self.scenarios.iter().all(|scenario| scenario.survival.is_some());
+        if is_run_of_events {
             return self.exit_of_survival(strict);
         }
 
@@ -157,7 +169,7 @@ impl Verdict {
         if let Some(reason) = self.first_untested_subject() {
             return Ending::new(Exit::Undecided, reason);
         }
-        // Only the checks of the manifests have run, which is too little to pass.
+        // If no pod can run, only the checks of the manifests have run. That is too little to pass.
         if self.scenarios.iter().any(needs_another_user) {
             return Ending::new(
                 Exit::Undecided,
@@ -178,45 +190,45 @@ impl Verdict {
     }
 
     fn exit_when_interrupted(&self) -> Ending {
-        let tried = self
+        let tried_count = self
             .scenarios
             .iter()
             .filter(|scenario| !matches!(scenario.outcome, Outcome::Skipped { .. }))
             .count();
-        let violated = self.ids_with(Standing::Violated);
-        let also = if violated.is_empty() {
+        let violated_ids = self.ids_with(Standing::Violated);
+        let violations = if violated_ids.is_empty() {
             String::new()
         } else {
-            format!("; already violated: {violated}")
+            format!("; already violated: {violated_ids}")
         };
         Ending::new(
             Exit::Interrupted,
-            format!("interrupted after {}{also}", plural(tried, "scenario")),
+            format!("interrupted after {}{violations}", plural(tried_count, "scenario")),
         )
     }
 
     /// Returns the exit code of a run in which some guarantees hold and none failed.
     fn exit_when_none_failed(&self, strict: bool) -> Ending {
         let counts = self.counts();
-        let whole = counts.holds - counts.in_part;
-        let verb = if whole == 1 { "holds" } else { "hold" };
+        let fully_holding = counts.holds - counts.in_part;
+        let verb = if fully_holding == 1 { "holds" } else { "hold" };
 
         if counts.gaps() == 0 {
-            let all = if counts.holds == 1 {
+            let subject = if counts.holds == 1 {
                 "the one guarantee".into()
             } else {
                 format!("all {} guarantees", counts.holds)
             };
-            return Ending::new(Exit::Conformant, format!("{all} {verb}"));
+            return Ending::new(Exit::Conformant, format!("{subject} {verb}"));
         }
         if strict {
             let reason = format!("not tested: {}; --strict requires all", self.gaps());
             return Ending::new(Exit::Undecided, reason);
         }
 
-        let mut parts = vec![match whole {
+        let mut parts = vec![match fully_holding {
             0 => "nothing is violated".to_owned(),
-            _ => format!("{whole} of {} guarantees {verb}", counts.guarantees),
+            _ => format!("{fully_holding} of {} guarantees {verb}", counts.guarantees),
         }];
         if counts.in_part > 0 {
             parts.push(format!("tested in part: {}", self.ids_with(Standing::HoldsInPart)));
@@ -240,11 +252,11 @@ impl Verdict {
         }
 
         if violated > 0 {
-            let named = self.ids_with(Standing::Violated);
+            let id_list = self.ids_with(Standing::Violated);
             parts.push(match (violated, counts.guarantees) {
-                (1, 1) => format!("{named} is violated"),
-                (1, all) => format!("1 of {all} guarantees is violated: {named}"),
-                (_, all) => format!("{violated} of {all} guarantees are violated: {named}"),
+                (1, 1) => format!("{id_list} is violated"),
+                (1, total) => format!("1 of {total} guarantees is violated: {id_list}"),
+                (_, total) => format!("{violated} of {total} guarantees are violated: {id_list}"),
             });
         }
 
@@ -252,9 +264,9 @@ impl Verdict {
         if blocked > 0 && violated > 0 {
             parts.push(format!("{blocked} {verb} blocked"));
         } else if blocked > 0 {
-            let named = ids(self.guarantees().into_iter().filter(Guarantee::is_blocked));
+            let id_list = ids(self.guarantees().into_iter().filter(Guarantee::is_blocked));
             parts.push(format!(
-                "{} {verb} blocked by another fault: {named}",
+                "{} {verb} blocked by another fault: {id_list}",
                 plural(blocked, "guarantee")
             ));
         }
@@ -275,7 +287,8 @@ impl Verdict {
         if parts.is_empty() { None } else { Some(parts.join("; ")) }
     }
 
-    /// Returns the subject of the first `untested` finding. The finding itself gives the reason.
+    /// Returns the start of the text of the first finding about something untested, up to the `: `
+    /// before its reason. The report shows that reason with the finding itself.
     fn first_untested_subject(&self) -> Option<String> {
         let first = self
             .findings()
@@ -285,25 +298,27 @@ impl Verdict {
         Some(subject.chars().take_while(|letter| !letter.is_control()).collect())
     }
 
-    /// Returns `words` followed by the names of the matching events; `None` if there are none.
+    /// Returns `prefix` followed by the names of the events that `is_wanted` accepts. `None` if
+    /// there are none.
     fn list_events(
         &self,
-        words: &str,
-        wanted: impl Fn(Standing, &Survival) -> bool,
+        prefix: &str,
+        is_wanted: impl Fn(Standing, &Survival) -> bool,
     ) -> Option<String> {
         let matching = self
             .rows()
-            .filter(|(scenario, survival)| wanted(scenario.outcome.standing(), survival));
+            .filter(|(scenario, survival)| is_wanted(scenario.outcome.standing(), survival));
         let events: BTreeSet<_> = matching.map(|(_, survival)| survival.event).collect();
         if events.is_empty() {
             return None;
         }
 
         let names: Vec<_> = events.iter().map(|event| event.name()).collect();
-        Some(format!("{words} {}", names.join(", ")))
+        Some(format!("{prefix} {}", names.join(", ")))
     }
 
-    /// Describes the first doubt, with the events that have it.
+    /// Describes the first doubt, with the events that have it. A doubt is a reason why an event
+    /// that lost no writes still proves nothing.
     fn describe_doubt(&self) -> Option<String> {
         let doubt = self.events().find_map(|(_, survival)| survival.doubt())?;
         let kept = self.list_events("this run kept the writes at", |_, survival| {
@@ -381,14 +396,15 @@ impl Verdict {
 
     /// Summarizes a run of events that passes, with all its reservations.
     fn describe_passed_events(&self) -> String {
-        let lost = self.describe_accepted_loss();
+        let accepted_loss = self.describe_accepted_loss();
         let doubt = self.describe_doubt();
-        let down =
+        let not_recovered =
             self.list_events("Redis does not recover from", |_, survival| survival.stays_down());
         let workers = self.describe_workers().map(str::to_owned);
         let untested = self.list_events("not tested:", |_, survival| survival.is_untested());
 
-        let mut parts: Vec<String> = [lost, doubt, down].into_iter().flatten().collect();
+        let mut parts: Vec<String> =
+            [accepted_loss, doubt, not_recovered].into_iter().flatten().collect();
         if parts.is_empty() && self.events().next().is_some() {
             parts.push("no acknowledged write is lost".to_owned());
         }
@@ -399,13 +415,13 @@ impl Verdict {
 
     /// Explains why lost writes do not fail the run; `None` if no write was lost.
     fn describe_accepted_loss(&self) -> Option<String> {
-        let losing: Vec<&Survival> = self
+        let losing_results: Vec<&Survival> = self
             .events()
             .map(|(_, survival)| survival)
             .filter(|survival| survival.loses_earlier_writes())
             .collect();
 
-        let Some(event) = losing.iter().map(|survival| survival.event).min() else {
+        let Some(event) = losing_results.iter().map(|survival| survival.event).min() else {
             let lost = self.list_events("the last writes are lost at", |_, survival| {
                 survival.lost_in_flight().is_some()
             })?;
@@ -414,8 +430,9 @@ impl Verdict {
             ));
         };
 
-        let is_for_development = losing.iter().all(|survival| survival.details.for_development);
-        let is_cache = losing
+        let is_for_development =
+            losing_results.iter().all(|survival| survival.details.for_development);
+        let is_cache = losing_results
             .iter()
             .all(|survival| survival.details.may_lose_data && survival.details.purpose.is_some());
         let reason = if is_for_development {
@@ -431,10 +448,11 @@ impl Verdict {
         Some(reason)
     }
 
-    /// Says whether the workers listen again after the events; `None` if none has a verdict.
+    /// Says whether the workers (applications that wait for jobs or messages) listen to Redis again
+    /// after the events. `None` if that is not known for any of them.
     fn describe_workers(&self) -> Option<&'static str> {
-        let workers = self.rows().flat_map(|(_, row)| &row.details.workers);
-        // `false` is less than `true`, so one worker that does not listen decides.
+        let workers = self.rows().flat_map(|(_, survival)| &survival.details.workers);
+        // `false` is less than `true`, so one worker that does not listen again decides.
         let all_listen = workers.filter_map(|worker| worker.listens.verdict()).min()?;
         if all_listen {
             Some("the tested workers listen again")
@@ -443,31 +461,31 @@ impl Verdict {
         }
     }
 
-    /// Like [`Self::exit`], with the events of `--require`: a loss at one of them fails the run,
-    /// and so does one that was not tried.
+    /// Like [`Self::exit`], but also checks the events that `--require` names. A loss at one of
+    /// them fails the run, and so does a required event that was not tried.
     #[must_use]
     pub(crate) fn exit_with_required(&self, strict: bool, required: &[survival::Event]) -> Ending {
         use survival::Fate;
         let ending = self.exit(strict);
         let results = self.required(required);
-        let lost = list_required(&results, &[Fate::Loses, Fate::NeverStarts]);
-        let open = list_required(&results, &[Fate::NotTried]);
+        let losing_events = list_required(&results, &[Fate::Loses, Fate::NeverStarts]);
+        let untested = list_required(&results, &[Fate::NotTried]);
 
         match ending.exit {
             Exit::Conformant | Exit::Undecided | Exit::Violated | Exit::Unusable
-                if !lost.is_empty() =>
+                if !losing_events.is_empty() =>
             {
                 Ending::new(
                     Exit::Violated,
-                    format!("--require: acknowledged writes do not survive {lost}"),
+                    format!("--require: acknowledged writes do not survive {losing_events}"),
                 )
             }
-            Exit::Conformant if !open.is_empty() => {
+            Exit::Conformant if !untested.is_empty() => {
                 let why = self
                     .describe_doubt()
                     .map(|unproven| format!("; {unproven}"))
                     .unwrap_or_default();
-                Ending::new(Exit::Undecided, format!("--require: not tested: {open}{why}"))
+                Ending::new(Exit::Undecided, format!("--require: not tested: {untested}{why}"))
             }
             _ => ending,
         }
@@ -481,7 +499,7 @@ impl Verdict {
             .filter(|guarantee| guarantee.standing == standing && !guarantee.is_blocked()))
     }
 
-    /// Ids of the guarantees of which at least one scenario is not proven here.
+    /// Lists the ids of the guarantees of which at least one scenario could not be tested here.
     fn gaps(&self) -> String {
         let mut guarantees = self.guarantees();
         guarantees.sort_by_cached_key(|guarantee| id_order(&guarantee.id));
@@ -494,14 +512,15 @@ impl Verdict {
     }
 }
 
-/// Lists the required events that ended with one of the `wanted` fates, each with its Redis.
+/// Lists the required events that ended with one of `wanted_fates`, each with its Redis. An entry
+/// of `results` is an event, its worst fate, and the name of the Redis that has this fate.
 fn list_required(
     results: &[(survival::Event, survival::Fate, String)],
-    wanted: &[survival::Fate],
+    wanted_fates: &[survival::Fate],
 ) -> String {
     let mut names = Vec::new();
     for (event, fate, redis) in results {
-        if wanted.contains(fate) {
+        if wanted_fates.contains(fate) {
             names.push(if redis.is_empty() {
                 event.to_string()
             } else {
@@ -520,25 +539,37 @@ fn needs_another_user(scenario: &super::ScenarioResult) -> bool {
     )
 }
 
-/// Unlike a fault that the target cannot inject, this leaves the deployment itself untested.
+/// Whether the scenario could not run because a stand-in failed: a program of this machine that
+/// runs in place of an image. Unlike a fault that the target cannot inject, this leaves the
+/// deployment itself untested.
 fn has_stand_in_that_does_not_start(scenario: &super::ScenarioResult) -> bool {
     let Outcome::Unsupported { capability: crate::targets::Capability::Program(image), .. } =
         &scenario.outcome
     else {
         return false;
     };
-    scenario.assumed.iter().any(|record| record.subject == *image && record.explains_failure())
+    scenario
+        .assumed
+        .iter()
+        .any(|assumption| assumption.subject == *image && assumption.explains_failure())
 }
 
 impl Mutation {
     /// Whether the unchanged manifests passed. A baseline without scenarios was left out on
     /// purpose.
     pub(crate) fn has_green_baseline(&self) -> bool {
-        self.baseline.scenarios.is_empty() || self.baseline.exit(false).exit == Exit::Conformant
+        self.baseline.scenarios.is_empty() || self.baseline_ending().exit == Exit::Conformant
     }
 
-    /// The exit code: the baseline's own where that is not conformant, 5 where a mutant survived or
-    /// was stillborn, 4 where one got no verdict.
+    fn baseline_ending(&self) -> Ending {
+        let strict = false;
+        self.baseline.exit(strict)
+    }
+
+    /// Returns the exit code and its reason. If the baseline does not pass, the code is that of the
+    /// baseline. It is 5 if a mutant survived or was stillborn: its manifests failed before the
+    /// guarantee could be tried. It is 4 if no mutant could be tested, and 3 if the test itself
+    /// failed.
     #[must_use]
     pub fn exit(&self) -> Ending {
         if self.interrupted {
@@ -548,7 +579,7 @@ impl Mutation {
             );
         }
         if !self.has_green_baseline() {
-            let baseline = self.baseline.exit(false);
+            let baseline = self.baseline_ending();
             return Ending::new(
                 baseline.exit,
                 format!("the baseline must be green first: {}", baseline.reason),
@@ -585,11 +616,11 @@ impl Mutation {
         Ending::new(Exit::Conformant, format!("{} killed{others}", plural(killed, "mutant")))
     }
 
-    /// Returns the mutants with a wanted fate, each as `name (guarantee)`.
-    fn mutants_with(&self, wanted: fn(&Fate) -> bool) -> Vec<String> {
+    /// Returns the mutants whose fate `is_wanted` accepts, each as `name (guarantee)`.
+    fn mutants_with(&self, is_wanted: fn(&Fate) -> bool) -> Vec<String> {
         self.mutants
             .iter()
-            .filter(|mutant| wanted(&mutant.fate))
+            .filter(|mutant| is_wanted(&mutant.fate))
             .map(|mutant| format!("{} ({})", mutant.mutant, mutant.guarantee))
             .collect()
     }

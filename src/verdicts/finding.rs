@@ -1,4 +1,9 @@
-//! A finding: one cause, with its evidence, the line to edit and the fix.
+//! A *finding* is one problem that a report shows: its cause, the evidence, the line to edit and
+//! the fix.
+//!
+//! Most findings come from a *rule*, a check of this program that knows one cause. Others come from
+//! the failed step of a *guarantee*: a promise about the deployment, which Cucumber scenarios test.
+//! An *event* is a fault that a run injects.
 
 pub use crate::survival::Severity;
 use crate::{
@@ -17,12 +22,12 @@ pub(crate) const ASSUMES: &str = " This assumes that ";
 pub struct Finding {
     /// The rule's id, stable across releases: `sentinel-quorum-unreachable`.
     pub id: String,
-    /// How much it matters.
+    /// How much the finding matters.
     pub severity: Severity,
-    /// Whether a run proved it.
+    /// Whether a run proved the finding, or only the manifests suggest it.
     pub basis: Basis,
-    /// The title of its rule, or the one that its step states. [`Finding::title`] has one for every
-    /// finding.
+    /// The title of its rule, or the one that its step states. The method [`Finding::title`]
+    /// returns a title even if this field is `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) title: Option<String>,
     /// A description of the problem and its cause.
@@ -49,30 +54,35 @@ pub struct Finding {
     /// The user's reason for accepting it. An accepted finding is a warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<String>,
-    /// It is true of most Redis, or does not matter for this one. Reports count it and do not show
-    /// it.
+    /// Whether the finding is only a hint: it is true of most Redis, or does not matter for this
+    /// one. Reports count hints and do not show them.
     #[serde(default, rename = "hint", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_hint: bool,
-    /// The manifests do not work if its assumptions hold. Without assumptions it is an error.
+    /// Whether the manifests do not work, provided that the finding's assumptions hold. Such a
+    /// finding is an error if it has no assumptions.
     #[serde(skip)]
     pub(crate) is_failure: bool,
-    /// In `gate`, it blocks guarantees. In JSON, such an entry also holds the gap of a scenario.
+    /// The command `gate` sets this for a fault that blocks guarantees. Stored JSON also uses a
+    /// finding with this field to record why a scenario did not try its guarantee.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) gap: Option<GuaranteeGap>,
-    /// Where the document states the guarantee, if the finding is a guarantee's.
+    /// The section of the design document that states the guarantee, if the finding is about a
+    /// guarantee.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) citation: Option<Box<crate::plan::spec::Citation>>,
-    /// It is a build error, and all other results are from a copy with its fix.
+    /// Whether the finding is a build error that was fixed in a copy of the manifests. All other
+    /// results then come from that copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) repaired_in_copy: bool,
-    /// The line to edit, without secrets, if the finding is a guarantee's.
+    /// The text of the line to edit, without secrets, if the finding is about a guarantee.
     #[serde(skip)]
     pub(crate) excerpt: Option<String>,
-    /// The container or the template, if the line to edit is in a config file or in values.
-    /// `accept` may name their files too.
+    /// The location of the container or the template, if the line to edit is in a config file or in
+    /// Helm values. An `accept` entry of the user's config file may name these files too.
     #[serde(skip)]
     pub(crate) related: Vec<Place>,
-    /// The assumptions that it rests on. Reports list them with those of its scenario.
+    /// The differences between the run and production on which the finding rests. Reports list them
+    /// with those of its scenario.
     #[serde(skip)]
     pub(crate) assumed: Vec<Assumption>,
 }
@@ -81,11 +91,12 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum GuaranteeGap {
-    /// A precondition failed.
+    /// A precondition failed, because of a fault that the guarantee is not about.
     Blocked,
-    /// The scenario cannot run here, and those that passed are side checks.
+    /// The scenario cannot run here, and the scenarios that passed are side checks: they do less
+    /// than the main one, such as reading the manifests instead of killing Redis.
     OnlySideChecks,
-    /// The scenario passed, and did not ask every member.
+    /// The scenario passed, but could not check every part of what the guarantee is about.
     InPart,
 }
 
@@ -103,11 +114,11 @@ pub enum Basis {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Fix {
-    /// `Set the quorum to 2.`
+    /// The advice, such as `Set the quorum to 2.`
     pub text: String,
-    /// A run with the change showed that it helps.
+    /// Whether a run with the change showed that it helps.
     pub verified: bool,
-    /// The change can be rolled out without losing the data that Redis has.
+    /// Whether the change can be rolled out without losing the data that Redis has.
     pub safe_for_existing_data: bool,
     /// Which change it is, if the rule has several.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -118,7 +129,8 @@ pub struct Fix {
     /// The steps that its rollout needs, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) steps: Vec<String>,
-    /// The edits, if a step asks for the fix. A rule makes its edit in its `repair`.
+    /// The values to set, if a failed step asks for the fix. The fix of a rule has none, because
+    /// the rule's `repair` function computes its edits.
     #[serde(skip)]
     pub(crate) corrections: Vec<Correction>,
     /// The workload of the Redis that the corrections are for.
@@ -135,6 +147,7 @@ pub(crate) enum Correction {
     Field { object: ObjectKey, pointer: String, value: Option<serde_json::Value> },
 }
 
+/// Tells apart the fixes of a rule that has several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum FixKind {

@@ -1,5 +1,9 @@
-//! Collects the findings of a whole run. Findings with the same cause are merged, and errors come
-//! first.
+//! Collects the findings (reported problems) of a whole run. Findings with the same cause are
+//! merged, and errors come first.
+//!
+//! A scenario tests either a *guarantee*, a promise about the deployment, or an *event*, a fault
+//! such as a killed pod. The result of an event is a [`Survival`], and its *fate* says whether the
+//! acknowledged writes survived. A *system* is one set of manifests as the user named it.
 
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,
@@ -30,14 +34,18 @@ pub struct Reported {
     /// The line to edit, without secrets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub excerpt: Option<String>,
+    /// Whether the manifests were made from a Compose file.
     #[serde(skip)]
     pub(crate) of_compose: bool,
+    /// Translates the names of Kubernetes objects back to those in the Compose file.
     #[serde(skip)]
     pub(crate) names: ComposeNames,
+    /// The Compose services with several containers.
     #[serde(skip)]
     pub(crate) scaled_services: Vec<String>,
 }
 
+/// Serializes a finding with its title filled in.
 fn with_title<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<S::Ok, S::Error> {
     Finding { title: Some(finding.title()), ..finding.clone() }.serialize(serializer)
 }
@@ -81,7 +89,7 @@ impl Reported {
 }
 
 impl Finding {
-    /// An observed warning without an event, evidence or fix.
+    /// Returns an observed warning without an event, evidence or fix.
     pub(crate) fn warning(id: &str, subject: String, text: String, place: Option<Place>) -> Self {
         Self {
             id: id.into(),
@@ -107,22 +115,23 @@ impl Finding {
         }
     }
 
-    /// The finding for a possible Redis that has no result.
+    /// Returns the finding for a Redis, or a possible Redis, that has no result.
     pub(crate) fn not_tested(subject: String, text: String, place: Option<Place>) -> Self {
         Self { severity: Severity::Untested, ..Self::warning("not-tested", subject, text, place) }
     }
 
-    /// Whether the same rule found both in the same object. A run and `check` may name different
-    /// lines for one cause.
+    /// Whether the same rule found both findings in the same object. Their lines are not compared,
+    /// because a run and the command `check` may name different lines for one cause.
     pub(crate) fn has_cause_of(&self, other: &Self) -> bool {
         (&self.id, &self.subject) == (&other.id, &other.subject)
     }
 
-    /// Whether this finding, from another event, explains `unknown`: its evidence contains the last
-    /// line of the evidence of `unknown`. Digits are ignored, because times and pods may differ.
-    fn explains(&self, unknown: &Self) -> bool {
+    /// Whether this finding, from another event, explains `unexplained`, whose cause is unknown. It
+    /// does if its evidence contains the last line of the evidence of `unexplained`. Digits are
+    /// ignored, because times and pods may differ.
+    fn explains(&self, unexplained: &Self) -> bool {
         let without_digits = |line: &String| line.replace(char::is_numeric, "");
-        let symptom = unknown.evidence.last().map(without_digits);
+        let symptom = unexplained.evidence.last().map(without_digits);
         self.id != CAUSE_UNKNOWN
             && self.basis == Basis::Observed
             && self.evidence.iter().any(|line| Some(without_digits(line)) == symptom)
@@ -130,11 +139,10 @@ impl Finding {
 
     /// Keeps the more serious of two findings, with the events of both.
     pub(super) fn merge(&mut self, mut other: Self) {
-        // Severity, basis and text stay together: an observed warning does not prove a predicted
-        // error.
-        if (other.severity, !other.is_hint, other.basis)
-            > (self.severity, !self.is_hint, self.basis)
-        {
+        // One finding is kept as a whole, and no fields are mixed: an observed warning does not
+        // prove a predicted error.
+        let seriousness = |finding: &Self| (finding.severity, !finding.is_hint, finding.basis);
+        if seriousness(&other) > seriousness(self) {
             std::mem::swap(self, &mut other);
         }
         self.events.extend(other.events);
@@ -154,14 +162,16 @@ impl Finding {
         format!("{severity}[{}]", self.id)
     }
 
-    /// Points at the line of a chart's values, if one is known.
+    /// Moves the finding to the line of a chart's values, if one is given. Its old location is kept
+    /// in `related`.
     pub(crate) fn move_to(&mut self, place: Option<Place>) {
         if let Some(place) = place {
             self.related.extend(self.place.replace(place));
         }
     }
 
-    /// The files by which `accept` can name it. `path` counts if it has no line.
+    /// Returns the files by which an `accept` entry of the config file can name this finding.
+    /// `path` takes the place of its own file if the finding has no line.
     pub(crate) fn files<'f>(
         &'f self,
         path: &'f std::path::Path,
@@ -170,7 +180,8 @@ impl Finding {
         [own].into_iter().chain(self.related.iter().map(|place| place.file.as_path()))
     }
 
-    /// The evidence and the fix, each with its name.
+    /// Returns the lines that a report shows below the finding, each with its label, such as
+    /// `evidence` or `fix`.
     pub(crate) fn notes(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let mut notes: Vec<(&'static str, &str)> = Vec::new();
         for line in &self.evidence {
@@ -207,7 +218,7 @@ impl Fix {
     }
 }
 
-/// The whole finding as plain lines.
+/// Writes the whole finding as plain lines.
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.label(), self.text)?;
@@ -225,7 +236,7 @@ impl fmt::Display for Finding {
 }
 
 impl Survival {
-    /// An observed finding about this Redis and event.
+    /// Returns an observed finding about this Redis and event.
     pub(crate) fn finding(&self, id: &str, severity: Severity, text: String) -> Finding {
         Finding {
             severity,
@@ -243,8 +254,8 @@ impl ScenarioResult {
             .filter(|finding| finding.severity == Severity::Error && !finding.repaired_in_copy)
     }
 
-    /// Returns the findings of the scenario. If an event has none, they are derived from its
-    /// causes. A failed event always has an error.
+    /// Returns the findings of the scenario. If the result of an event has no findings, they are
+    /// derived from its causes. The findings of a failed event always include an error.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let Some(survival) = &self.survival else { return self.findings.clone() };
         let failed = self.outcome.standing() == Standing::Violated;
@@ -318,6 +329,7 @@ impl Verdict {
             }
         }
 
+        // A finding that belongs to no scenario replaces an equal one that is less severe.
         for other in &self.other_findings {
             merged.retain(|known| {
                 let is_same = known.is_same_finding(&other.system, &other.finding);
@@ -330,9 +342,9 @@ impl Verdict {
         merged
     }
 
-    /// Turns accepted findings into warnings. `reason` looks up the user's reason for an id. An
-    /// event that has only warnings left passes.
-    pub(crate) fn accept(&mut self, reason: impl Fn(&str) -> Option<String>) {
+    /// Turns the findings that the user accepts into warnings. `reason_for` looks up the user's
+    /// reason for the id of a finding. An event that has only warnings left passes.
+    pub(crate) fn accept(&mut self, reason_for: impl Fn(&str) -> Option<String>) {
         for scenario in &mut self.scenarios {
             if scenario.outcome.standing() == Standing::Broken {
                 continue;
@@ -341,7 +353,7 @@ impl Verdict {
 
             let findings = &mut survival.details.findings;
             for finding in findings.iter_mut() {
-                finding.accepted = reason(&finding.id);
+                finding.accepted = reason_for(&finding.id);
                 if finding.accepted.is_some() {
                     finding.severity = Severity::Warning;
                 }
@@ -355,8 +367,9 @@ impl Verdict {
         }
     }
 
-    /// Returns the findings of a scenario, revised by the other events of its Redis. Adds
-    /// `not-tested` if the scenario was skipped or no event could be tried on its Redis.
+    /// Returns the findings of a scenario, revised with what the other events of its Redis have
+    /// shown. Adds the finding `not-tested` if the scenario was skipped or no event could be tried
+    /// on its Redis.
     pub(crate) fn findings_of(&self, scenario: &ScenarioResult) -> Vec<Finding> {
         let mut findings = scenario.findings();
         if self.interrupted {
@@ -364,18 +377,20 @@ impl Verdict {
         }
         let Some(survival) = scenario.survival.as_deref() else { return findings };
 
-        let events: Vec<(&ScenarioResult, &Survival)> = self
+        let events_of_redis: Vec<(&ScenarioResult, &Survival)> = self
             .events()
-            .filter(|(other, row)| other.system == scenario.system && row.redis == survival.redis)
+            .filter(|(other, other_survival)| {
+                other.system == scenario.system && other_survival.redis == survival.redis
+            })
             .collect();
         if survival.lost == 0 {
-            explain_unknown_causes(&mut findings, &events);
+            explain_unknown_causes(&mut findings, &events_of_redis);
         }
-        findings.retain(|finding| !is_superseded_prediction(finding, survival, &events));
+        findings.retain(|finding| !is_superseded_prediction(finding, survival, &events_of_redis));
 
         let is_skipped = matches!(scenario.outcome, Outcome::Skipped { .. });
-        let no_event_ran = events.iter().all(|(other, row)| {
-            row.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken
+        let no_event_ran = events_of_redis.iter().all(|(other, other_survival)| {
+            other_survival.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken
         });
         let is_untested = is_skipped || (no_event_ran && !survival.details.only_workers);
         let has_only_warnings = findings
@@ -440,21 +455,22 @@ fn is_duplicate(known: &Reported, finding: &Finding, scenario: &ScenarioResult) 
 
 /// Replaces each finding without a known cause by the finding of one of `events` that explains it.
 fn explain_unknown_causes(findings: &mut [Finding], events: &[(&ScenarioResult, &Survival)]) {
-    for unknown in findings.iter_mut().filter(|finding| finding.id == CAUSE_UNKNOWN) {
-        let mut candidates = events.iter().flat_map(|(_, row)| &row.details.findings);
-        if let Some(known) = candidates.find(|known| known.explains(unknown)) {
-            *unknown = Finding {
-                severity: unknown.severity,
-                is_hint: unknown.is_hint,
-                events: unknown.events.clone(),
-                ..known.clone()
+    for unexplained in findings.iter_mut().filter(|finding| finding.id == CAUSE_UNKNOWN) {
+        let mut candidates = events.iter().flat_map(|(_, survival)| &survival.details.findings);
+        if let Some(explanation) = candidates.find(|explanation| explanation.explains(unexplained))
+        {
+            *unexplained = Finding {
+                severity: unexplained.severity,
+                is_hint: unexplained.is_hint,
+                events: unexplained.events.clone(),
+                ..explanation.clone()
             };
         }
     }
 }
 
-/// Whether the finding is a prediction for another event that runs on request and has run. The
-/// result of that event replaces the prediction.
+/// Whether the finding is a prediction about another event, which runs only on request and has run.
+/// The result of that event replaces the prediction.
 fn is_superseded_prediction(
     finding: &Finding,
     survival: &Survival,
@@ -464,14 +480,16 @@ fn is_superseded_prediction(
     if finding.basis != Basis::Predicted || !event.is_on_request() || event == survival.event {
         return false;
     }
-    events.iter().any(|(_, row)| row.event == event && row.fate != Fate::NotTried)
+    events.iter().any(|(_, other_survival)| {
+        other_survival.event == event && other_survival.fate != Fate::NotTried
+    })
 }
 
 fn not_tested_finding(scenario: &ScenarioResult, survival: &Survival) -> Finding {
     let (_, message) = step_and_message(&scenario.outcome);
     let reason = survival.reason.as_deref().unwrap_or(message);
-    let with = if survival.details.only_workers { " with its applications" } else { "" };
-    let mut text = format!("{} was not tested{with}: {reason}", survival.name());
+    let scope = if survival.details.only_workers { " with its applications" } else { "" };
+    let mut text = format!("{} was not tested{scope}: {reason}", survival.name());
     if survival.details.of_compose {
         text = in_compose_words(&survival.details.compose_names.restore(&text));
     }

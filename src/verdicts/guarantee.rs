@@ -1,4 +1,8 @@
 //! Groups the results of scenarios by guarantee. The worst scenario decides the guarantee's status.
+//!
+//! A *guarantee* is a promise about the deployment: a Gherkin Rule with one or more scenarios. The
+//! *target* is the environment that they run in. A *side check* is a scenario that does less than
+//! the main one, such as reading the manifests instead of killing Redis.
 
 use super::{Outcome, ScenarioResult, Verdict, finding::GuaranteeGap};
 use serde::Serialize;
@@ -9,12 +13,12 @@ use serde::Serialize;
 pub enum Standing {
     /// Every scenario held.
     Holds,
-    /// A scenario tried the guarantee itself and none failed; the target could not run another, or
-    /// a member was not asked.
+    /// A scenario tried the guarantee itself and none failed. But the target could not run another
+    /// scenario, or a scenario could not check every part.
     HoldsInPart,
     /// The target could run none of its scenarios, or only side checks.
     NotProven,
-    /// Something was left out on purpose.
+    /// A scenario was skipped on purpose.
     Undecided,
     /// The test itself failed, so there is no result.
     Broken,
@@ -29,7 +33,7 @@ pub struct Guarantee<'a> {
     pub system: &'a str,
     /// The feature's name.
     pub feature: &'a str,
-    /// `MCP-P5`.
+    /// The guarantee's id, such as `MCP-P5`.
     pub id: String,
     /// The guarantee in one sentence.
     pub promise: &'a str,
@@ -44,19 +48,19 @@ pub struct Guarantee<'a> {
 pub struct Counts {
     /// The total number of guarantees.
     pub guarantees: usize,
-    /// Held by at least one scenario and contradicted by none.
+    /// The guarantees that at least one scenario confirms and none contradicts.
     pub holds: usize,
-    /// Of those, the ones of which the target could not run every scenario.
+    /// The guarantees among `holds` that were tested only in part.
     pub in_part: usize,
-    /// The target could run no scenario.
+    /// The guarantees of which the target could run no scenario, or only side checks.
     pub not_proven: usize,
-    /// Left out on purpose.
+    /// The guarantees with a scenario that was skipped on purpose.
     pub undecided: usize,
-    /// Without a result, because the test itself failed.
+    /// The guarantees without a result, because the test itself failed.
     pub broken: usize,
-    /// With a scenario that failed.
+    /// The guarantees with a scenario that failed.
     pub violated: usize,
-    /// Scenarios, each repetition counted.
+    /// The number of scenarios. Each repetition counts.
     pub scenarios: usize,
 }
 
@@ -65,7 +69,7 @@ impl Guarantee<'_> {
         (self.system, self.feature, self.id.as_str()) == (system, feature, id)
     }
 
-    /// Whether it holds, wholly or in part, with a warning.
+    /// Whether the guarantee holds, wholly or in part, and has a warning.
     pub(crate) fn warns(&self) -> bool {
         self.standing <= Standing::HoldsInPart
             && self.scenarios.iter().any(|scenario| !scenario.findings.is_empty())
@@ -86,7 +90,8 @@ impl Guarantee<'_> {
     }
 }
 
-/// The key by which `HA-2` comes before `HA-10`.
+/// Returns a sort key by which `HA-2` comes before `HA-10`. The key has one entry for each run of
+/// digits or of other characters: its value if it is a number, and its bytes.
 pub(crate) fn id_order(id: &str) -> Vec<(Option<u64>, Vec<u8>)> {
     let parts = id.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
     parts.map(|part| (String::from_utf8_lossy(part).parse().ok(), part.to_vec())).collect()
@@ -137,7 +142,7 @@ fn combined_standing(scenarios: &[&ScenarioResult]) -> Standing {
 }
 
 impl Verdict {
-    /// The guarantees in the order in which they first appear, each with all its scenarios.
+    /// Returns the guarantees in the order in which they first appear, each with all its scenarios.
     #[must_use]
     pub fn guarantees(&self) -> Vec<Guarantee<'_>> {
         let mut guarantees: Vec<Guarantee<'_>> = Vec::new();
@@ -153,6 +158,7 @@ impl Verdict {
                     feature: &result.feature,
                     id: result.guarantee.clone(),
                     promise: &result.promise,
+                    // The real status is computed below.
                     standing: Standing::Holds,
                     scenarios: vec![result],
                 }),

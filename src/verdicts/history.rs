@@ -1,7 +1,7 @@
-//! The timeline of a scenario that injected a fault.
+//! The timeline of a scenario that injected a fault, as reports draw it.
 //!
-//! Its size is bounded however long the scenario took, so that a result can carry it. It holds only
-//! observations, and no verdict.
+//! The size of a timeline is bounded however long the scenario took, so that the scenario's result
+//! can carry it. It holds only observations, and does not say whether the scenario passed.
 
 use super::milliseconds;
 use crate::manifest::Place;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The observations from some time before the first fault until nothing changed any more. All times
-/// count from the start of the run, as in the timeline of the evidence.
+/// count from the start of the run, as in the evidence files that the run saves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     /// The period that the history covers.
@@ -23,11 +23,11 @@ pub struct History {
     /// The states of each server over time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub servers: Vec<Server>,
-    /// The period in which clients were without Redis. Its length is the RTO.
+    /// The period in which clients were without Redis. Its length is the recovery time (RTO).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage: Option<Outage>,
     /// Acknowledged writes that were lost. The time from the first of them to the outage is the
-    /// RPO.
+    /// recovery point (RPO).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
     /// The longest time in which two servers took writes at once.
@@ -41,7 +41,8 @@ pub struct History {
     pub contents: Vec<Contents>,
 }
 
-/// The items of one application that steps have asked for after a fault.
+/// The items of one application, such as the tenants of a server, that steps have checked after a
+/// fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contents {
     /// The application that holds the items: `the postgres server`.
@@ -77,7 +78,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// How long it is.
+    /// Returns the length of the span.
     #[must_use]
     pub fn time(&self) -> Duration {
         self.until.saturating_sub(self.from)
@@ -123,32 +124,33 @@ pub enum EventKind {
     Ready,
 }
 
-/// Histograms of the writes: one count for each bin of equal width, from the start of the history.
-/// The list for a result that no write had is empty.
+/// Histograms of the clients' writes, one for each result that a write can have. A histogram has
+/// one count for each bin of equal width, from the start of the history. It is empty if no write
+/// had that result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Writes {
     /// The width of a bin.
     #[serde(rename = "bin_ms", with = "milliseconds")]
     pub bin: Duration,
-    /// Acknowledged, by the time of the answer.
+    /// The acknowledged writes, by the time of the answer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub acknowledged: Vec<u32>,
-    /// Refused, by the time of the answer.
+    /// The refused writes, by the time of the answer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<u32>,
-    /// Without an answer, by the time at which the client gave up.
+    /// The writes without an answer, by the time at which the client gave up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<u32>,
-    /// Acknowledged and then not there, or changed; by the time of the answer.
+    /// The acknowledged writes that were later missing or changed, by the time of the answer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<u32>,
-    /// Acknowledged before the history begins: data that was there already.
+    /// The number of writes that were acknowledged before the history begins.
     pub acknowledged_before: u32,
-    /// How many of those were lost.
+    /// How many of the writes in `acknowledged_before` were lost.
     pub lost_before: u32,
     /// The periods in which clients wrote. Outside them, a count of zero has no meaning.
     pub went_on: Vec<Span>,
-    /// The data was read back; without that, losses are unknown.
+    /// Whether the data was read back and compared. If not, it is unknown what was lost.
     pub compared: bool,
 }
 
@@ -200,13 +202,13 @@ pub struct Outage {
 /// Acknowledged writes that were lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
-    /// From the first of them until the outage, or until the fault if there was no outage.
+    /// From the first lost write until the outage, or until the fault if there was no outage.
     #[serde(flatten)]
     pub span: Span,
     /// The number of lost writes.
     pub writes: usize,
-    /// Nothing is left of what was acknowledged before the fault. The span is then only the age of
-    /// the test's data, and no RPO.
+    /// Whether all writes from before the fault are lost. The span is then only the age of the
+    /// test's data, and not a recovery point.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub total: bool,
 }

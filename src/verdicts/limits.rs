@@ -1,4 +1,9 @@
-//! Checks measured outages and losses against the user's limits.
+//! Checks measured outages and losses against the user's limits: `--require`, `--max-outage` and
+//! `--max-loss`.
+//!
+//! An *event* is a fault that a run injects, such as a killed pod. A [`Survival`] is the result of
+//! one event on one Redis, and its *fate* says whether the acknowledged writes survived. A *shard*
+//! is one part of a run that is split over several machines.
 
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,
@@ -10,21 +15,24 @@ use std::{collections::BTreeMap, time::Duration};
 /// The user's requirements for one Redis.
 #[derive(Debug, Default)]
 pub(crate) struct SurvivalLimits {
+    /// The events that all acknowledged writes must survive.
     pub(crate) require: Vec<Event>,
+    /// How long clients may be unable to write.
     pub(crate) max_outage: Option<Duration>,
+    /// The longest stretch of writes that may be lost.
     pub(crate) max_loss: Option<Duration>,
 }
 
 impl SurvivalLimits {
-    /// Describes the outage if it was too long and the loss is within its limit. The load of the
-    /// run may be the cause of such an outage.
+    /// Describes the outage if it was too long and the loss is within its limit. Other scenarios
+    /// that ran at the same time may have caused such an outage, so the caller tries again.
     pub(crate) fn long_outage(&self, survival: &Survival) -> Option<String> {
         let loses_too_much = matches!(
             self.max_loss.map(|limit| loss(survival, limit)),
             Some(Measured::TooLong(_) | Measured::Exceeded(_))
         );
         match outage(survival, self.max_outage?) {
-            Measured::TooLong(seen) if !loses_too_much => Some(seen),
+            Measured::TooLong(description) if !loses_too_much => Some(description),
             _ => None,
         }
     }
@@ -62,21 +70,22 @@ fn loss(survival: &Survival, limit: Duration) -> Measured {
     if survival.loses_earlier_writes() {
         return Measured::Exceeded("writes made before the event are lost".into());
     }
-    let Some(writes) = &survival.details.in_flight else { return Measured::Nothing };
+    let Some(in_flight) = &survival.details.in_flight else { return Measured::Nothing };
 
-    let time = Duration::from_millis(writes.lost_ms);
-    if writes.lost == 0 {
+    let lost_time = Duration::from_millis(in_flight.lost_ms);
+    if in_flight.lost == 0 {
         Measured::Within
     } else if limit.is_zero() {
         Measured::Exceeded("writes made during the event are lost".into())
-    } else if time > limit {
-        Measured::TooLong(format!("{time:?} of writes are lost"))
+    } else if lost_time > limit {
+        Measured::TooLong(format!("{lost_time:?} of writes are lost"))
     } else {
         Measured::Within
     }
 }
 
-/// Returns a finding if the writes survived, but that proves nothing.
+/// Returns a finding if the writes survived, but a doubt such as a race keeps that from proving
+/// anything.
 fn unproven(survival: &Survival) -> Option<Finding> {
     let doubt = survival.doubt()?;
     let text = format!(
@@ -89,8 +98,9 @@ fn unproven(survival: &Survival) -> Option<Finding> {
 }
 
 impl Verdict {
-    /// Fails the events that exceed their limits. `limits` takes a system and the name of a Redis.
-    pub(crate) fn enforce(&mut self, limits: impl Fn(&str, &str) -> SurvivalLimits) {
+    /// Fails the events that exceed their limits, and reports the required events that were not
+    /// tried. `limits_for` takes the name of a system (a set of manifests) and that of a Redis.
+    pub(crate) fn enforce(&mut self, limits_for: impl Fn(&str, &str) -> SurvivalLimits) {
         let mut by_redis: BTreeMap<(String, String), Vec<&mut ScenarioResult>> = BTreeMap::new();
         for scenario in &mut self.scenarios {
             if let Some(survival) = &scenario.survival {
@@ -101,46 +111,51 @@ impl Verdict {
             }
         }
 
-        for ((system, redis), rows) in by_redis {
-            let mut limits = limits(&system, &redis);
-            limits.require.retain(|event| !is_left_to_set(&rows, *event));
+        for ((system, redis), results) in by_redis {
+            let mut limits = limits_for(&system, &redis);
+            limits.require.retain(|event| !is_left_to_set(&results, *event));
 
             let (mut tried, mut untried): (Vec<_>, Vec<_>) =
-                rows.into_iter().partition(|scenario| was_tried(scenario));
+                results.into_iter().partition(|scenario| was_tried(scenario));
             for scenario in &mut tried {
                 scenario.check_limits(&limits);
             }
 
             let shard = self.shard.as_ref();
-            let mut missing = limits.require;
-            missing.retain(|event| !has_event(&tried, *event));
+            let mut missing_events = limits.require;
+            missing_events.retain(|event| !has_event(&tried, *event));
             if let Some(shard) = shard {
-                missing.retain(|event| !shard.leaves_out(&system, &redis, *event));
+                missing_events.retain(|event| !shard.leaves_out(&system, &redis, *event));
             }
 
-            // Other shards may have all the events that can happen here.
-            let row = if tried.is_empty() && shard.is_some() {
+            // The finding goes to the first event that was tried. In a shard there may be none,
+            // because other shards may have all the events that can happen to this Redis.
+            let reporting_scenario = if tried.is_empty() && shard.is_some() {
                 untried.first_mut()
             } else {
                 tried.first_mut()
             };
-            if let Some(scenario) = row
+            if let Some(scenario) = reporting_scenario
                 && let Some(survival) = &mut scenario.survival
-                && !missing.is_empty()
+                && !missing_events.is_empty()
             {
-                report_untried_events(survival, missing);
+                report_untried_events(survival, missing_events);
             }
         }
     }
 }
 
-/// Whether another Redis of the same set has the result of this event.
-fn is_left_to_set(rows: &[&mut ScenarioResult], event: Event) -> bool {
-    rows.iter().flat_map(|row| &row.survival).any(|survival| survival.leaves_to_its_set(event))
+/// Whether the report lists this event under another Redis. A failover, for example, is tested only
+/// once for a master and its replicas.
+fn is_left_to_set(results: &[&mut ScenarioResult], event: Event) -> bool {
+    results
+        .iter()
+        .flat_map(|result| &result.survival)
+        .any(|survival| survival.leaves_to_its_set(event))
 }
 
-fn has_event(rows: &[&mut ScenarioResult], event: Event) -> bool {
-    rows.iter().flat_map(|row| &row.survival).any(|survival| survival.event == event)
+fn has_event(results: &[&mut ScenarioResult], event: Event) -> bool {
+    results.iter().flat_map(|result| &result.survival).any(|survival| survival.event == event)
 }
 
 fn was_tried(scenario: &ScenarioResult) -> bool {
@@ -183,9 +198,14 @@ impl ScenarioResult {
         }
     }
 
-    /// Checks one limit, and updates the outcome and the findings. `id` is the id of the finding if
-    /// the limit is exceeded, and `limit` names the limit in messages.
-    fn check(&mut self, id: &str, limit: &str, measure: impl Fn(&Survival) -> Measured) {
+    /// Checks one limit, and updates the outcome and the findings. `finding_id` is the id of the
+    /// finding if the limit is exceeded, and `limit_name` names the limit in messages.
+    fn check(
+        &mut self,
+        finding_id: &str,
+        limit_name: &str,
+        measure: impl Fn(&Survival) -> Measured,
+    ) {
         let mut findings = self.findings();
         let failed = self.outcome.standing() == Standing::Violated;
         let Some(survival) = &mut self.survival else { return };
@@ -193,24 +213,27 @@ impl ScenarioResult {
 
         match (measure(survival), &survival.details.stalled) {
             (Measured::Within, _) => return,
+            // An inconclusive measurement adds nothing to an event that has failed anyway.
             (Measured::Nothing, _) | (Measured::TooLong(_), Some(_)) if failed => return,
             (Measured::Nothing, _) => {
-                let text =
-                    format!("`{limit}` could not be checked: nothing was measured at {event}.");
+                let text = format!(
+                    "`{limit_name}` could not be checked: nothing was measured at {event}."
+                );
                 findings.push(survival.finding("limit-not-measured", Severity::Untested, text));
             }
-            (Measured::TooLong(seen), Some(stall)) => {
+            (Measured::TooLong(description), Some(stall)) => {
                 self.outcome = Outcome::Broken {
-                    step: limit.into(),
-                    message: format!("{seen}, but the machine stalled: {stall}"),
+                    step: limit_name.into(),
+                    message: format!("{description}, but the machine stalled: {stall}"),
                 };
             }
-            (Measured::TooLong(seen) | Measured::Exceeded(seen), _) => {
-                let text = format!("`{limit}` is not met at {event}: {seen}.");
+            (Measured::TooLong(description) | Measured::Exceeded(description), _) => {
+                let text = format!("`{limit_name}` is not met at {event}: {description}.");
                 if !failed {
-                    self.outcome = Outcome::Failed { step: limit.into(), message: text.clone() };
+                    self.outcome =
+                        Outcome::Failed { step: limit_name.into(), message: text.clone() };
                 }
-                findings.push(survival.finding(id, Severity::Error, text));
+                findings.push(survival.finding(finding_id, Severity::Error, text));
             }
         }
         survival.details.findings = findings;

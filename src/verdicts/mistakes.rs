@@ -1,7 +1,12 @@
-//! The results of `mutate` for a team's own guarantees.
+//! The results of the command `mutate` for the guarantees that a team has written itself.
 //!
-//! `mutate` puts general mistakes into the manifests, one at a time. The results show which
-//! mistakes make each guarantee fail ("turn red"), and which mistakes no guarantee notices.
+//! A *guarantee* is a promise about the deployment, which scenarios test. A *general mistake*, such
+//! as turning persistence off, can be made in any manifests. `mutate` makes such mistakes one at a
+//! time. The results show which mistakes make each guarantee fail ("turn red"), and which mistakes
+//! no guarantee notices.
+//!
+//! The systems that are built into this program have *mutants* instead: faults that are made for
+//! one guarantee. The *baseline* is the run of the unchanged manifests.
 
 use super::{Ending, Exit, MutantResult, Mutation, finding::Finding};
 use serde::Serialize;
@@ -30,40 +35,46 @@ pub(crate) enum Reaction {
     },
 }
 
-/// A mistake by its name, with the reaction of one guarantee.
+/// One mistake, with the reaction of one guarantee to it.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct MistakeAttempt {
+    /// The name of the mistake.
     pub(crate) mutant: &'static str,
     #[serde(flatten)]
     pub(crate) reaction: Reaction,
 }
 
-/// Whether a guarantee was seen to fail.
+/// Whether the mistakes have proven that a guarantee can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Proof {
+    /// Some mistake makes the guarantee fail.
     TurnsRed,
+    /// The guarantee holds although a mistake changed what it checks.
     NeverRed,
-    /// No mistake is known to change what it checks.
+    /// The guarantee holds, but no mistake is known to change what it checks.
     NotTried,
+    /// The guarantee could not be tested under any mistake.
     NotTested,
+    /// The test itself failed.
     Broken,
 }
 
-/// One guarantee under every mistake that was tried on it.
+/// One guarantee, with its reaction to every mistake that was tried on it.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Challenged {
     pub(crate) system: String,
     pub(crate) feature: String,
     pub(crate) id: String,
+    /// The guarantee in one sentence.
     pub(crate) promise: String,
     pub(crate) mistakes: Vec<MistakeAttempt>,
-    /// A mistake changed something that the guarantee checks, or it checks nothing. Only then is it
-    /// a fault if the guarantee holds under every mistake.
+    /// Whether a mistake changed something that the guarantee checks, or the guarantee checks
+    /// nothing. Only then is the guarantee to blame if it holds under every mistake.
     #[serde(skip)]
     pub(crate) is_touched: bool,
-    /// It reads back the writes, and no general mistake makes that fail. Its checks of settings and
-    /// fields do not make up for it.
+    /// Whether the guarantee reads back the writes, but no general mistake makes that check fail.
+    /// Failing checks of settings and fields do not make up for it.
     #[serde(skip)]
     pub(crate) misses_lost_data: bool,
 }
@@ -83,8 +94,8 @@ impl Challenged {
         }
     }
 
-    fn has_reaction(&self, wanted: fn(&Reaction) -> bool) -> bool {
-        self.mistakes.iter().any(|attempt| wanted(&attempt.reaction))
+    fn has_reaction(&self, is_wanted: fn(&Reaction) -> bool) -> bool {
+        self.mistakes.iter().any(|attempt| is_wanted(&attempt.reaction))
     }
 }
 
@@ -92,56 +103,54 @@ impl Challenged {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "fate", rename_all = "kebab-case")]
 pub(crate) enum MistakeFate {
-    /// These guarantees turn red.
-    Killed {
-        guarantees: Vec<String>,
-    },
+    /// The mistake was noticed: these guarantees turn red.
+    Killed { guarantees: Vec<String> },
+    /// No guarantee notices the mistake.
     Survived,
-    /// It keeps Redis from starting, or only blocks guarantees.
-    Stillborn {
-        reason: String,
-    },
-    NotApplicable {
-        reason: String,
-    },
-    /// The running Redis is as before.
-    NoEffect {
-        reason: String,
-    },
-    Undecided {
-        reason: String,
-    },
-    Broken {
-        reason: String,
-    },
+    /// The mistake proves nothing: it keeps Redis from starting, or guarantees from being tried.
+    Stillborn { reason: String },
+    /// The mistake cannot be made in these manifests.
+    NotApplicable { reason: String },
+    /// The mistake changes nothing about the running Redis.
+    NoEffect { reason: String },
+    /// The mistake could not be tested here.
+    Undecided { reason: String },
+    /// The test itself failed.
+    Broken { reason: String },
 }
 
 /// One general mistake in the manifests of one system.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct MistakeResult {
     pub(crate) system: String,
+    /// The name of the mistake.
     pub(crate) mutant: &'static str,
+    /// The change to the manifests, in one sentence.
     pub(crate) change: &'static str,
     #[serde(flatten)]
     pub(crate) fate: MistakeFate,
 }
 
-/// Whether a run can judge the guarantees, the mistakes or both. A selection of mistakes need not
-/// turn every guarantee red, and a selection of guarantees need not notice every mistake.
+/// Whether a run can judge the guarantees, the mistakes or both. If the user selects only some
+/// mistakes, they need not turn every guarantee red. If the user selects only some guarantees, they
+/// need not notice every mistake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum MutationScope {
     #[default]
     Both,
+    /// Only the guarantees can be judged.
     Guarantees,
+    /// Only the mistakes can be judged.
     Mistakes,
-    /// Some guarantees against some mistakes.
+    /// Some guarantees run against some mistakes.
     Selected,
 }
 
 /// The general mistakes in the systems of the config file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mistakes {
-    /// The systems that were selected for mistakes, including those whose baseline prevented it.
+    /// The systems that were selected for mistakes, including those in which none was made because
+    /// their baseline failed.
     pub(crate) systems: Vec<String>,
     pub(crate) guarantees: Vec<Challenged>,
     pub(crate) results: Vec<MistakeResult>,
@@ -153,7 +162,7 @@ pub(crate) struct Mistakes {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MutationRun {
     pub(crate) mutation: Mutation,
-    /// The finding that `verify` reports for a killed mutant, by the mutant's index.
+    /// The finding that the command `verify` reports for a noticed mutant, by the mutant's index.
     pub(crate) findings: BTreeMap<usize, Finding>,
     pub(crate) mistakes: Mistakes,
 }
@@ -175,28 +184,28 @@ impl MutationRun {
     /// Combines the exit codes and reasons of the mutants and of the general mistakes.
     pub(crate) fn exit(&self) -> Ending {
         let Self { mutation, mistakes, .. } = self;
-        let of_mutants = mutation.exit();
+        let mutants_ending = mutation.exit();
         if mistakes.results.is_empty() || mutation.interrupted || !mutation.has_green_baseline() {
-            return of_mutants;
+            return mutants_ending;
         }
 
-        let of_mistakes = mistakes.exit();
+        let mistakes_ending = mistakes.exit();
         if mutation.mutants.is_empty() {
-            return of_mistakes;
+            return mistakes_ending;
         }
 
         let worst = [Exit::Unusable, Exit::Survived, Exit::Undecided]
             .into_iter()
-            .find(|exit| [of_mistakes.exit, of_mutants.exit].contains(exit));
+            .find(|exit| [mistakes_ending.exit, mutants_ending.exit].contains(exit));
         Ending {
             exit: worst.unwrap_or(Exit::Conformant),
-            reason: format!("{}; {}", of_mutants.reason, of_mistakes.reason),
+            reason: format!("{}; {}", mutants_ending.reason, mistakes_ending.reason),
         }
     }
 }
 
 impl Mistakes {
-    /// How many mistakes were noticed or survived.
+    /// Returns the number of mistakes with a clear result: they were noticed, or they survived.
     pub(crate) fn counted(&self) -> usize {
         self.results
             .iter()
@@ -250,7 +259,7 @@ impl Mistakes {
             _ => None,
         };
 
-        let (no_mistake_turns, no_guarantee_notices) = match self.scope {
+        let (never_red_prefix, survivors_prefix) = match self.scope {
             MutationScope::Selected => {
                 ("no selected mistake turns", "no selected guarantee notices")
             }
@@ -259,8 +268,8 @@ impl Mistakes {
         let parts = [
             summary.map(str::to_owned),
             list_between("the test itself failed for", &broken, ""),
-            list_between(no_mistake_turns, &never_red, " red"),
-            list_between(no_guarantee_notices, &survivors, ""),
+            list_between(never_red_prefix, &never_red, " red"),
+            list_between(survivors_prefix, &survivors, ""),
             list_between("not tried:", &untried, ""),
             list_between("not tested:", &[untested, undecided].concat(), ""),
         ];
@@ -279,14 +288,15 @@ impl Mistakes {
             .collect()
     }
 
-    /// Returns the names of the mistakes with a wanted fate, or none if the run cannot judge them.
-    fn mistakes_with(&self, wanted: fn(&MistakeFate) -> bool) -> Vec<&str> {
+    /// Returns the names of the mistakes whose fate `is_wanted` accepts, or none if the run cannot
+    /// judge the mistakes.
+    fn mistakes_with(&self, is_wanted: fn(&MistakeFate) -> bool) -> Vec<&str> {
         if self.scope == MutationScope::Guarantees {
             return Vec::new();
         }
         self.results
             .iter()
-            .filter(|result| wanted(&result.fate))
+            .filter(|result| is_wanted(&result.fate))
             .map(|result| result.mutant)
             .collect()
     }

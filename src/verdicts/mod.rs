@@ -2,14 +2,18 @@
 //!
 //! This module holds the data and the decisions. It runs nothing and does not render reports.
 //!
-//! A `ScenarioResult` has an `Outcome`. A broken one means that the test could not tell, and never
-//! counts as passed. A `Guarantee` groups results, and the worst decides its status. A `Finding` is
-//! one cause with its evidence, the line to edit and the fix. A `Verdict` is the result of a run.
+//! A `ScenarioResult` has an `Outcome`. A broken outcome means that the test could not tell, and it
+//! never counts as passed. A `Guarantee` is a promise about the deployment: it groups the results
+//! of its scenarios, and the worst one decides its status. A `Finding` is one problem with its
+//! evidence, the line to edit and the fix. A `Verdict` is the result of a whole run.
+//!
+//! A *system* is one set of manifests under test, and the *target* is the environment that it runs
+//! in. An *event* is a fault that a scenario injects to see whether the writes survive.
 //!
 //! Start with the types in this file, then read `exit.rs`, which gives an `Ending`: the `Exit` code
-//! and its reason. `limits.rs` holds outages and losses to the user's limits, and `change/`
-//! compares two verdicts for `gate`. `stored.rs` reads and writes results in the released JSON
-//! schema.
+//! and its reason. `limits.rs` checks outages and losses against the user's limits, and `change/`
+//! compares two verdicts for the command `gate`. `stored.rs` reads and writes results in the
+//! released JSON schema.
 
 mod answer;
 mod blocked;
@@ -56,7 +60,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use shard::ShardScope;
 use std::{path::PathBuf, time::Duration};
 
-/// The prefix of a note that contradicts a claim of the document.
+/// The prefix of a note that contradicts a claim of the system's design document.
 pub(crate) const REFUTED: &str = "refuted as written: ";
 /// The prefix of a note on how the example of a built-in system departs from its document.
 pub(crate) const DEPARTS: &str = "our example departs from the document: ";
@@ -106,9 +110,9 @@ pub struct ScenarioResult {
     pub feature: String,
     /// The guarantee's id: `MCP-P5`.
     pub guarantee: String,
-    /// The guarantee in one sentence: the Rule's name.
+    /// The guarantee in one sentence: the name of its Gherkin Rule.
     pub promise: String,
-    /// The scenario's name; an outline's row has its values in it.
+    /// The scenario's name. For a row of a Scenario Outline, it includes the row's values.
     pub scenario: String,
     /// Feature file and line of the scenario.
     pub place: Place,
@@ -120,17 +124,17 @@ pub struct ScenarioResult {
     /// The cause of the outcome, if it is known in structured form.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
-    /// One sentence on what its step expected and saw. [`ScenarioResult::title`] has one for every
-    /// result.
+    /// One sentence on what the failed step expected and saw. [`ScenarioResult::title`] returns a
+    /// title even if this field is `None`.
     #[serde(default, rename = "title", skip_serializing_if = "Option::is_none")]
     pub(crate) stated_title: Option<String>,
-    /// Why it did not try its guarantee. JSON has it among the findings.
+    /// Why the scenario did not try its whole guarantee. In JSON, this is one of the findings.
     #[serde(skip)]
     pub(crate) gap: Option<GuaranteeGap>,
-    /// Its caveats, if it passed.
+    /// The caveats that a report shows if the scenario passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) qualifiers: Vec<Qualifier>,
-    /// How its run differed from production.
+    /// The ways in which the run of this scenario differed from production.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) assumed: Vec<Assumption>,
     /// Each step that was begun, in order and as the scenario has it.
@@ -138,10 +142,12 @@ pub struct ScenarioResult {
     /// The value that each passing check saw.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) checks: Vec<PassedCheck>,
-    /// The index of the last step that began, among the scenario's expanded steps.
+    /// The index of the last step that began. A step that is defined by other steps is counted as
+    /// those steps.
     #[serde(skip)]
     pub(crate) last_step: Option<usize>,
-    /// The line of the step that did not hold, then that of each definition down to the inner step.
+    /// The line of the step that failed. If that step is defined by other steps, the line of each
+    /// definition follows, down to the innermost step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) step_lines: Vec<StepLine>,
     /// Measurements and observations: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
@@ -154,16 +160,16 @@ pub struct ScenarioResult {
     /// The locations of the manifest fields that the outcome refers to.
     #[serde(default)]
     pub manifests: Vec<Place>,
-    /// Fixture programs that helped to reach the verdict.
+    /// The example programs of this crate that ran in place of an image.
     #[serde(default)]
     pub fixtures: Vec<String>,
-    /// Time since the run began.
+    /// The time from the start of the run to the start of the scenario.
     #[serde(rename = "started_ms", with = "milliseconds")]
     pub started: Duration,
     /// Wall time of the scenario.
     #[serde(rename = "took_ms", with = "milliseconds")]
     pub took: Duration,
-    /// The path of its evidence.
+    /// The path of the evidence, such as logs, that was saved for the scenario.
     pub evidence: Option<PathBuf>,
     /// The timeline of the scenario, if it injected a fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -179,8 +185,9 @@ pub struct ScenarioResult {
 /// The value that a check has accepted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PassedCheck {
-    /// The index of its step among those of the result.
+    /// The index of the check in [`ScenarioResult::steps`].
     pub(crate) step: usize,
+    /// The value that the check saw.
     pub(crate) saw: String,
 }
 
@@ -200,20 +207,21 @@ pub struct Verdict {
     /// Every selected scenario, in the order of the features.
     #[serde(deserialize_with = "stored::scenarios")]
     pub scenarios: Vec<ScenarioResult>,
-    /// Notes on the run as a whole: the Redis version used, containers without
-    /// a program; one sentence each.
+    /// Notes on the run as a whole, one sentence each. They name, for example, the Redis version
+    /// that ran and the containers that could not run.
     #[serde(default)]
     pub remarks: Vec<String>,
     /// The run was interrupted before everything selected had been tried.
     #[serde(default)]
     pub interrupted: bool,
-    /// The findings that belong to no scenario: those of `check`, and crashes behind another fault.
+    /// The findings that belong to no scenario: those that the manifests alone show, and crashes
+    /// that another fault hides.
     #[serde(skip)]
     pub(crate) other_findings: Vec<Reported>,
     /// The guarantees that the config file left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) exemptions: Vec<Exemption>,
-    /// `None` unless the run is one of several shards.
+    /// This run's part of the tests, if they are split into shards. Otherwise `None`.
     #[serde(skip)]
     pub(crate) shard: Option<ShardScope>,
 }
@@ -224,8 +232,8 @@ pub(crate) fn is_generic(guarantee: &str) -> bool {
 }
 
 impl Verdict {
-    /// Whether every selected scenario and every fault of its event ran. Only then is a heading
-    /// green.
+    /// Whether every selected scenario ran, and injected every fault of its event. Only then does a
+    /// report show its heading in green.
     pub(crate) fn is_fully_tested(&self) -> bool {
         let all_scenarios_ran = self.scenarios.iter().all(|scenario| {
             matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. })
@@ -241,15 +249,15 @@ impl Verdict {
     /// load is part of the measured time.
     #[must_use]
     pub fn beside_outages(&self) -> usize {
-        let mut most = 0;
+        let mut max_count = 0;
         for scenario in &self.scenarios {
             if let Some(history) = &scenario.history
                 && let Some(outage) = &history.outage
             {
-                most = most.max(self.count_others_during(outage.span, scenario));
+                max_count = max_count.max(self.count_others_during(outage.span, scenario));
             }
         }
-        most
+        max_count
     }
 
     /// Counts the scenarios other than `measured` that ran at some time in `span`.
@@ -263,7 +271,7 @@ impl Verdict {
     }
 }
 
-/// Times as milliseconds with one decimal, as reports show them.
+/// Serializes a duration as milliseconds with one decimal, as reports show it.
 pub(crate) mod milliseconds {
     use serde::{Deserialize as _, Deserializer, Serializer};
     use std::time::Duration;

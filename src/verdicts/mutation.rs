@@ -1,7 +1,8 @@
-//! The results of mutation testing.
+//! The results of mutation testing, which checks that the tests can fail.
 //!
-//! A mutant is a deliberate fault in the manifests. The guarantee that it breaks must fail, which
-//! "kills" the mutant.
+//! A *guarantee* is a promise about the deployment, which scenarios test. A *mutant* is a
+//! deliberate fault in the manifests that breaks one guarantee. That guarantee must then fail,
+//! which "kills" the mutant.
 
 use super::{Verdict, milliseconds};
 use serde::{Deserialize, Serialize};
@@ -25,12 +26,12 @@ pub enum Fate {
         /// A description of what happened instead.
         reason: String,
     },
-    /// The mutated manifests do not get as far as the guarantee; counts as survived.
+    /// The mutated manifests fail before the guarantee can be tried. This counts as survived.
     Stillborn {
         /// Where the run stopped.
         reason: String,
     },
-    /// The target cannot do what the guarantee's scenarios need.
+    /// The target (the environment of the run) cannot do what the guarantee's scenarios need.
     Undecided {
         /// The capability that the target lacks.
         reason: String,
@@ -61,10 +62,10 @@ pub struct MutantResult {
     pub took: Duration,
 }
 
-/// A run of mutants: the unchanged manifests first.
+/// The results of a run of mutants, which begins with a run of the unchanged manifests.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Mutation {
-    /// The unchanged manifests under the scenarios that the mutants must fail.
+    /// The result of the unchanged manifests in the scenarios that the mutants must make fail.
     pub baseline: Verdict,
     /// Each mutant tried.
     pub mutants: Vec<MutantResult>,

@@ -1,8 +1,10 @@
-//! Predicts from the manifests alone which writes a Redis keeps, and lists its clients.
+//! The *outlook* of a Redis: a prediction, from the manifests alone, of which writes it keeps and
+//! which clients reach it. `rules/checks/outlook.rs` computes it, and the command `check` prints
+//! it.
 
 use serde::Serialize;
 
-/// The acknowledged writes that are left after an event.
+/// The acknowledged writes that are left after a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum KeptWrites {
@@ -16,15 +18,15 @@ pub(crate) enum KeptWrites {
 /// The prediction for one Redis.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Outlook {
-    /// `Deployment shop/redis`, or `service redis`.
+    /// The workload of the Redis, such as `Deployment shop/redis` or `service redis`.
     pub(crate) redis: String,
-    /// At the event `container-terminated`.
+    /// The writes that are left after the container is stopped gracefully and restarts.
     pub(crate) restart: KeptWrites,
-    /// At `container-killed`.
+    /// The writes that are left after the container is killed.
     pub(crate) kill: KeptWrites,
-    /// At `rollout`. In Compose, at `down` and `up`.
+    /// The writes that are left after a rollout. In Compose, that is `down` followed by `up`.
     pub(crate) rollout: KeptWrites,
-    /// The workloads with an address that leads to it.
+    /// The workloads that have an address which leads to this Redis.
     pub(crate) clients: Vec<String>,
     /// The whole prediction in one line, with the reasons.
     pub(crate) text: String,

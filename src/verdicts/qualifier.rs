@@ -1,13 +1,17 @@
 //! The caveats of a scenario that passed, and their wording in reports.
 //!
 //! A run records each way in which it differed from production as an [`Assumption`]. A
-//! [`Qualifier`] is the form of such a record that is shown beside the guarantee's check mark.
+//! [`Qualifier`] is the form of an assumption that a report shows beside the check mark of the
+//! scenario's *guarantee*, the promise that it tests.
+//!
+//! A *member* is one of the things that a step should check, such as a server or a panel of a
+//! dashboard. It is *not asked* if the step could not check it.
 
 use super::{Guarantee, Outcome, ScenarioResult, finding::GuaranteeGap};
 use crate::base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use serde::{Deserialize, Serialize};
 
-/// A line names at most so many members or containers.
+/// A long list of members or containers is cut to this many names.
 const MAX_NAMES: usize = 3;
 
 /// One caveat of a scenario that passed.
@@ -25,23 +29,24 @@ pub(crate) enum Qualifier {
     WithoutContainer { container: String },
     /// A copy of the manifests ran, in which the run had repaired a fault.
     RepairedCopy,
-    /// A long bound on lost writes was judged by this, such as `the save rules`, and by a run that
-    /// did not wait for it.
+    /// The scenario limits how much time of writes may be lost, and the run did not wait that long.
+    /// `by` names what the limit was judged by instead, such as `the save rules`.
     Shortened { by: String },
-    /// Any other assumption. `phrase` is for the line of the guarantee, and `reason` is a whole
-    /// sentence.
+    /// Any other assumption. `phrase` is the short text beside the guarantee, and `reason` is a
+    /// whole sentence.
     Assumed { phrase: String, reason: String },
 }
 
 impl Qualifier {
-    pub(crate) fn from_assumption(record: &Assumption) -> Self {
-        let subject = record.subject.clone();
-        let reason = record.text.clone();
-        if record.effect == VerdictEffect::Narrows {
+    pub(crate) fn from_assumption(assumption: &Assumption) -> Self {
+        let subject = assumption.subject.clone();
+        let reason = assumption.text.clone();
+        let covers_only_a_part = assumption.effect == VerdictEffect::Narrows;
+        if covers_only_a_part {
             return Self::NotAsked { member: subject, reason };
         }
 
-        let phrase = match record.kind {
+        let phrase = match assumption.kind {
             AssumptionKind::Added => return Self::Added { what: subject },
             AssumptionKind::Caveat => subject,
             AssumptionKind::WithoutContainer => {
@@ -86,7 +91,7 @@ impl ScenarioResult {
         }
     }
 
-    /// One sentence for each member that was not asked.
+    /// Returns one sentence for each member that was not asked.
     pub(crate) fn not_asked(&self) -> impl Iterator<Item = &str> {
         self.qualifiers.iter().filter_map(|qualifier| match qualifier {
             Qualifier::NotAsked { reason, .. } => Some(reason.as_str()),
@@ -94,7 +99,7 @@ impl ScenarioResult {
         })
     }
 
-    /// One sentence for each assumption that its short description does not explain.
+    /// Returns one sentence for each assumption that its short description does not explain.
     pub(crate) fn assumption_reasons(&self) -> impl Iterator<Item = &str> {
         self.qualifiers.iter().filter_map(|qualifier| match qualifier {
             Qualifier::Assumed { reason, .. } => Some(reason.as_str()),
@@ -102,41 +107,43 @@ impl ScenarioResult {
         })
     }
 
-    /// Its qualifiers as short phrases.
+    /// Returns the short descriptions of the scenario's caveats.
     pub(crate) fn qualifier_phrases(&self) -> Vec<String> {
         phrases(&self.qualifiers)
     }
 }
 
 impl Guarantee<'_> {
-    /// Short phrases for the line of the guarantee, such as `without the container stats`. Empty
-    /// if there are no caveats.
+    /// Returns the short descriptions of the caveats of the guarantee's passed scenarios, such as
+    /// `without the container stats`. Empty if there are no caveats.
     pub(crate) fn qualifiers(&self) -> Vec<String> {
         let passed = self.scenarios.iter().filter(|scenario| scenario.outcome == Outcome::Passed);
         phrases(passed.flat_map(|scenario| &scenario.qualifiers))
     }
 }
 
-/// One phrase for each kind of qualifier.
+/// Returns one short description for each kind of qualifier. It names the subjects of all
+/// qualifiers of that kind.
 fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<String> {
-    let mut added = Vec::new();
+    let mut altered_parts = Vec::new();
     let mut containers = Vec::new();
     let mut members = Vec::new();
     let mut settings = Vec::new();
-    let mut others = Vec::new();
+    let mut other_phrases = Vec::new();
     let mut is_repaired = false;
+    // Added and changed parts share one description, which says "changed" if any part was.
     let mut verb = "added";
     for qualifier in qualifiers {
         match qualifier {
-            Qualifier::Added { what } => push_unique(&mut added, what),
+            Qualifier::Added { what } => push_unique(&mut altered_parts, what),
             Qualifier::Changed { what } => {
                 verb = "changed";
-                push_unique(&mut added, what);
+                push_unique(&mut altered_parts, what);
             }
             Qualifier::WithoutContainer { container } => push_unique(&mut containers, container),
             Qualifier::NotAsked { member, .. } => push_unique(&mut members, member),
             Qualifier::Shortened { by } => push_unique(&mut settings, by),
-            Qualifier::Assumed { phrase, .. } => push_unique(&mut others, phrase),
+            Qualifier::Assumed { phrase, .. } => push_unique(&mut other_phrases, phrase),
             Qualifier::RepairedCopy => is_repaired = true,
         }
     }
@@ -144,10 +151,12 @@ fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<Strin
     let plural = if containers.len() > 1 { "s" } else { "" };
     let phrases = [
         is_repaired.then(|| "on a repaired copy".to_owned()),
-        listed(&added).map(|added| format!("in a variant with the {added} that the run {verb}")),
+        listed(&altered_parts).map(|altered_parts| {
+            format!("in a variant with the {altered_parts} that the run {verb}")
+        }),
         listed(&containers).map(|containers| format!("without the container{plural} {containers}")),
         listed(&settings).map(|by| format!("judged by {by} and a shortened run")),
-        listed(&others),
+        listed(&other_phrases),
         listed(&members).map(|members| format!("not asked: {members}")),
     ];
     phrases.into_iter().flatten().collect()

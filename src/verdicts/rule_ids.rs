@@ -1,5 +1,8 @@
-//! The ids of the rules that a verdict or a comparison must recognise. Those rules take their ids
-//! from here. Both also read stored reports, in which only the id says which rule made a finding.
+//! The ids of the rules that this module must recognise. A *rule* finds one cause of problems, and
+//! each finding that it makes carries its id.
+//!
+//! The rules in `rules/` take these ids from here. This module goes by the id because it also reads
+//! stored reports, in which only the id says which rule made a finding.
 
 pub(crate) const APPENDFSYNC_EVERYSEC: &str = "appendfsync-everysec";
 pub(crate) const APPENDFSYNC_NO: &str = "appendfsync-no";
@@ -17,5 +20,5 @@ pub(crate) const WAY_CLOSED: &str = "way-closed";
 pub(crate) const WORKER_NOT_TESTED: &str = "worker-not-tested";
 pub(crate) const WORKLOAD_NOT_RESTARTED: &str = "workload-not-restarted";
 
-/// The races that can lose writes.
+/// The rules about races, in which timing decides whether writes are lost.
 pub(crate) const RACES: [&str; 2] = [EMPTY_MASTER_WIPES_REPLICAS, PODS_OVERLAP];

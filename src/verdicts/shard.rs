@@ -1,14 +1,18 @@
 //! Records the events that other shards of a run test, so that this shard does not report them as
 //! missing.
+//!
+//! A *shard* is one part of a run that `--shard` splits over several machines. An *event* is a
+//! fault that a run injects, and a *system* is one set of manifests under test.
 
 use super::survival::Event;
 use std::collections::BTreeSet;
 
+/// Which part of the tests this shard runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardScope {
     /// The number of this shard and the total, such as `2/3`.
     pub(crate) name: String,
-    /// There are more shards than tests, and this one got none.
+    /// Whether this shard got no test, because there are more shards than tests.
     pub(crate) is_empty: bool,
     /// The events that other shards try, each with its system and the name of its Redis.
     pub(crate) elsewhere: BTreeSet<(String, String, Event)>,
@@ -22,7 +26,7 @@ impl ShardScope {
 
     /// Whether another shard tries the event on any Redis.
     pub(super) fn leaves_out_any(&self, event: Event) -> bool {
-        self.elsewhere.iter().any(|(_, _, other)| *other == event)
+        self.elsewhere.iter().any(|(_system, _redis, other_event)| *other_event == event)
     }
 }
 

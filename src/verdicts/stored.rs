@@ -1,7 +1,11 @@
 //! Reads and writes a scenario's result in version 1 of the JSON schema.
 //!
-//! That schema has no field for the gap (the reason why a guarantee was not tried), so the gap is
-//! stored as an extra finding.
+//! A result may have a *gap*: the reason why the scenario did not try its whole guarantee (the
+//! promise that it tests). The schema has no field for the gap, so it is stored as an extra
+//! finding.
+//!
+//! `ScenarioResult` has `#[serde(remote = "Self")]`. Its derived code is therefore in the inherent
+//! functions `Self::serialize` and `Self::deserialize`, which the trait methods here call.
 
 use super::{
     BLOCKED, Outcome, ScenarioResult,
@@ -48,12 +52,12 @@ impl<'de> Deserialize<'de> for ScenarioResult {
     }
 }
 
-/// Reads the scenarios of a verdict. The oldest files mark a blocked one only by the prefix of its
-/// message.
+/// Reads the scenarios of a stored run. The oldest files have no gap: they mark a blocked scenario
+/// (one that failed because of an unrelated fault) only by the prefix of its message.
 pub(super) fn scenarios<'de, D: Deserializer<'de>>(
-    stored: D,
+    deserializer: D,
 ) -> Result<Vec<ScenarioResult>, D::Error> {
-    let mut scenarios = Vec::<ScenarioResult>::deserialize(stored)?;
+    let mut scenarios = Vec::<ScenarioResult>::deserialize(deserializer)?;
     for scenario in &mut scenarios {
         if let Outcome::Failed { message, .. } = &scenario.outcome
             && message.starts_with(BLOCKED)

@@ -1,5 +1,9 @@
 //! Records whether the acknowledged writes of a Redis survive each event, and why not.
 //!
+//! An *event* is a fault that a scenario injects, such as a killed pod. Its *fate* says what became
+//! of the writes, and writes *in flight* are those made during the event. Other scenarios test only
+//! *workers*: applications that must listen to Redis again after the event.
+//!
 //! Each scenario of an event yields one [`Survival`]. For reports, these are grouped by Redis into
 //! [`Survivals`], where the worst repetition stands for its event.
 
@@ -26,7 +30,7 @@ use std::{collections::BTreeMap, fmt};
 /// it so.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
-    /// `the data directory /data is an emptyDir`.
+    /// The sentence, such as `the data directory /data is an emptyDir`.
     pub text: String,
     /// File, line and column; `None` where no line is responsible.
     #[serde(flatten)]
@@ -46,14 +50,15 @@ impl fmt::Display for Cause {
 /// The effect of one event on one Redis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Survival {
-    /// `StatefulSet shop/redis`; empty where the manifests have none.
+    /// The workload of the Redis, such as `StatefulSet shop/redis`. Empty if the manifests have no
+    /// Redis.
     pub redis: String,
     /// The container's name.
     pub container: String,
     /// The event that was tested.
     pub event: Event,
-    /// Redis is a service of a Compose file, and users of Docker Compose know the event by this
-    /// name.
+    /// The name by which users of Docker Compose know the event. `None` unless Redis is a service
+    /// of a Compose file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compose: Option<String>,
     /// The worst fate of its pods.
@@ -82,21 +87,24 @@ pub struct Survival {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Details {
-    /// The Redis is a service of a Compose file.
+    /// Whether the Redis is a service of a Compose file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) of_compose: bool,
+    /// Translates the names of Kubernetes objects back to those in the Compose file.
     #[serde(skip_serializing_if = "ComposeNames::is_empty")]
     pub(crate) compose_names: ComposeNames,
     /// The Compose services with several containers, by their names in JSON.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) scaled_services: Vec<String>,
-    /// The file of the Redis, if its deployment is named after another of several paths.
+    /// The file that defines the Redis, if its deployment consists of several paths and is named
+    /// after another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) defined_in: Option<String>,
-    /// An upgrade was not tried, because the old manifests do not run.
+    /// Whether an upgrade was not tried because the old manifests do not run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) old_do_not_run: bool,
-    /// The other Redis of its set under which the events of the whole set are listed.
+    /// A master and its replicas may be separate workloads. Events that concern all of them, such
+    /// as a failover, are listed under only one. This is that workload, if it is not this Redis.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failover_under: Option<String>,
     /// The writes made during the event.
@@ -129,45 +137,47 @@ pub struct Details {
     /// The result of each application that ran.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) workers: Vec<WorkerResult>,
-    /// The scenario tested the applications, and says nothing about the data.
+    /// Whether the scenario tested only the applications, and so says nothing about the data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) only_workers: bool,
     /// The purpose of the Redis, if it is known.
     #[serde(rename = "use", skip_serializing_if = "Option::is_none")]
     pub(crate) purpose: Option<RedisPurpose>,
-    /// Lost data is no finding for that use.
+    /// Whether lost data is acceptable for the purpose of this Redis.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_lose_data: bool,
-    /// The Redis is in a Compose project for development or tests.
+    /// Whether the Redis is in a Compose project for development or tests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) for_development: bool,
+    /// Why the result proves nothing, even if no write was lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) doubt: Option<Doubt>,
-    /// Evidence that the machine stalled, so that the times are too long.
+    /// Evidence that the machine stalled. The measured times are then too long.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stalled: Option<String>,
     /// The problems that the event showed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
-    /// The source lines of the findings by location, without secrets. Redacting a result fills them
-    /// in.
+    /// The text of the line that each finding points at, by its location and without secrets. They
+    /// are filled in when the secrets are removed from a result.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub excerpts: BTreeMap<String, String>,
 }
 
 impl super::ScenarioResult {
-    /// Whether it is an upgrade from manifests that do not run.
+    /// Whether the scenario is an upgrade from manifests that do not run.
     pub(crate) fn has_no_data_to_keep(&self) -> bool {
         self.survival.as_ref().is_some_and(|survival| survival.details.old_do_not_run)
     }
 }
 
 impl Survival {
+    /// Returns the name of the Redis for messages.
     pub(crate) fn name(&self) -> &str {
         if self.redis.is_empty() { "Redis" } else { &self.redis }
     }
 
-    /// Whether another Redis of its set has the result of this event.
+    /// Whether the report lists this event under another Redis. See [`Details::failover_under`].
     pub(crate) fn leaves_to_its_set(&self, event: Event) -> bool {
         self.details.failover_under.is_some() && event.spec().needs.has_several_pods()
     }
@@ -175,38 +185,40 @@ impl Survival {
     /// Whether the event did not run, or an application has no result.
     pub(crate) fn is_untested(&self) -> bool {
         let workers = &self.details.workers;
-        let is_open =
+        let has_no_result =
             |result: &WorkerResult| matches!(result.listens, ListeningResult::NotTested { .. });
-        self.fate == Fate::NotTried && (!self.details.only_workers || workers.iter().any(is_open))
+        self.fate == Fate::NotTried
+            && (!self.details.only_workers || workers.iter().any(has_no_result))
     }
 
-    /// The writes made during the event, if any of them is lost.
+    /// Returns the writes made during the event, if any of them is lost.
     pub(crate) fn lost_in_flight(&self) -> Option<&InFlight> {
         self.details.in_flight.as_ref().filter(|writes| writes.lost > 0)
     }
 
-    /// Whether writes made before the event are lost. At an event on request, `lost` counts the
-    /// others too.
+    /// Whether writes made before the event are lost. For an event that runs only on request,
+    /// `lost` also counts the writes made during the event.
     pub(crate) fn loses_earlier_writes(&self) -> bool {
         let lost_only_in_flight = self.event.is_on_request()
             && self.lost_in_flight().is_some_and(|writes| writes.lost == self.lost);
         self.fate == Fate::Loses && !lost_only_in_flight
     }
 
-    /// Whether it fails `--require`: earlier writes are gone, or more later ones than the settings
-    /// allow.
+    /// Whether the result fails `--require`: earlier writes are gone, or more writes in flight than
+    /// the settings of Redis allow.
     pub(crate) fn loses(&self) -> bool {
         self.fate >= Fate::Loses
             || self.lost_in_flight().is_some_and(|writes| writes.allowed_by.is_none())
     }
 
-    /// Why it does not prove that writes survive, although they did.
+    /// Returns why the result does not prove that writes survive, although they did in this run.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
         let kept_writes = self.fate <= Fate::Waits && !self.loses();
         if kept_writes { self.details.doubt } else { None }
     }
 
-    /// Whether the config file states a use that needs its data at this event.
+    /// Whether the config file states that the Redis is a queue or a store, which needs its data at
+    /// this event.
     pub(super) fn must_keep_data(&self) -> bool {
         let stated =
             self.details.purpose.as_ref().filter(|purpose| purpose.origin == UseOrigin::Stated);
@@ -219,8 +231,8 @@ impl Survival {
         self.fate == Fate::NeverStarts || self.details.recovered == Some(false)
     }
 
-    /// Whether the outage ended only because the run removed the pod from its lost node. A
-    /// Deployment does not wait for that.
+    /// Whether the outage ended only because the run force-deleted the pod from its lost node. Only
+    /// a StatefulSet waits for that; a Deployment starts a new pod anyway.
     pub(crate) fn needed_forced_deletion(&self) -> bool {
         let failed_over =
             self.details.failovers.iter().any(|failover| failover.new_master.is_some());
@@ -236,7 +248,7 @@ impl Survival {
 pub struct Survivals<'v> {
     /// The manifests as the user named them.
     pub system: &'v str,
-    /// `StatefulSet shop/redis`.
+    /// The workload of the Redis, such as `StatefulSet shop/redis`.
     pub redis: &'v str,
     /// The container's name.
     pub container: &'v str,
@@ -282,8 +294,8 @@ pub struct Outcome<'v> {
 }
 
 impl Outcome<'_> {
-    /// Returns the indices of its findings, without the warnings that have nothing to do with the
-    /// event. `reported` holds all findings of the verdict.
+    /// Returns the indices of the findings of this result, without the warnings that have nothing
+    /// to do with the event. `reported` holds all findings of the run.
     pub(crate) fn explained_by(&self, reported: &[Reported]) -> Vec<usize> {
         let indices = self.findings.iter().copied();
         indices.filter(|&index| self.is_relevant(&reported[index].finding)).collect()
@@ -315,17 +327,17 @@ impl Outcome<'_> {
 }
 
 impl Verdict {
-    /// The scenarios that are about an event, each with its record.
+    /// Returns the scenarios that test the data at an event, each with its result.
     pub(crate) fn events(&self) -> impl Iterator<Item = (&ScenarioResult, &Survival)> + Clone {
-        self.rows().filter(|(_, row)| !row.details.only_workers)
+        self.rows().filter(|(_, survival)| !survival.details.only_workers)
     }
 
-    /// Like `events`, but includes the scenarios about applications.
+    /// Like [`Self::events`], but includes the scenarios that test only workers.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (&ScenarioResult, &Survival)> + Clone {
         self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.survival.as_deref()?)))
     }
 
-    /// Each Redis whose survival was tried, in the order of the run.
+    /// Returns the results of each Redis that events were run on, in the order of the run.
     #[must_use]
     pub fn survivals(&self) -> Vec<Survivals<'_>> {
         self.survivals_in(
@@ -333,53 +345,55 @@ impl Verdict {
         )
     }
 
-    /// Like `survivals`, but borrows the system and the record of each scenario from `records`.
+    /// Like [`Self::survivals`], but borrows the system and the result of each scenario from
+    /// `records`. That must have one entry for each scenario, in the same order.
     pub(crate) fn survivals_in<'v>(
         &self,
         records: impl Iterator<Item = (&'v String, Option<&'v Survival>)>,
     ) -> Vec<Survivals<'v>> {
-        let rows = self
+        let results = self
             .scenarios
             .iter()
             .zip(records)
             .filter_map(|(scenario, (system, survival))| Some((scenario, system, survival?)));
-        let (of_workers, of_events): (Vec<_>, Vec<_>) =
-            rows.partition(|(_, _, survival)| survival.details.only_workers);
+        let (worker_results, event_results): (Vec<_>, Vec<_>) =
+            results.partition(|(_, _, survival)| survival.details.only_workers);
 
         let mut groups: Vec<Survivals<'v>> = Vec::new();
         let reported = self.findings();
-        for (scenario, system, survival) in of_events.into_iter().chain(of_workers) {
-            let mut indices = Vec::new();
+        for (scenario, system, survival) in event_results.into_iter().chain(worker_results) {
+            let mut finding_indices = Vec::new();
             for finding in self.findings_of(scenario) {
                 if let Some(index) =
                     reported.iter().position(|known| known.is_same_finding(system, &finding))
                 {
-                    indices.push(index);
+                    finding_indices.push(index);
                 }
             }
 
             let group = find_or_add_group(&mut groups, system, survival);
-            group.add_result(survival, scenario.outcome.standing(), indices);
+            group.add_result(survival, scenario.outcome.standing(), finding_indices);
         }
         groups
     }
 
     /// Returns the worst fate of each of these events, with the name of the Redis that has it. An
     /// event without a result, or with a doubt, counts as not tried. Results that belong to another
-    /// shard are left out.
+    /// shard (another part of a split run) are left out.
     pub(super) fn required(&self, events: &[Event]) -> Vec<(Event, Fate, String)> {
         let groups = self.survivals();
         let mut worst_fates = Vec::new();
         for &event in events {
+            // `None` unless another shard tries this event on some Redis.
             let shard = self.shard.as_ref().filter(|shard| shard.leaves_out_any(event));
 
             let mut fates = Vec::new();
             for group in &groups {
                 let is_in_other_shard =
                     shard.is_some_and(|shard| shard.leaves_out(group.system, group.redis, event));
-                let is_left_to_set =
+                let is_under_other_redis =
                     group.results.values().any(|result| result.worst.leaves_to_its_set(event));
-                if !is_in_other_shard && !is_left_to_set {
+                if !is_in_other_shard && !is_under_other_redis {
                     let fate =
                         group.results.get(&event).map_or(Fate::NotTried, Outcome::proven_fate);
                     fates.push((fate, group.redis));
@@ -445,36 +459,44 @@ impl OutcomeRank {
 }
 
 impl<'v> Survivals<'v> {
-    /// Adds the result of one scenario. Of several parts or repetitions of an event, the worst one
-    /// counts. It gets the longest outage, and the failovers and findings of all.
-    fn add_result(&mut self, survival: &'v Survival, standing: Standing, mut findings: Vec<usize>) {
-        let known = self.results.get_mut(&survival.event);
-        if let Some(known) = &known {
-            findings.extend(&known.findings);
+    /// Adds the result of one scenario. An event may have several scenarios or repetitions, and the
+    /// worst one counts. That one gets the longest outage, and the failovers and findings of all.
+    fn add_result(
+        &mut self,
+        survival: &'v Survival,
+        standing: Standing,
+        mut finding_indices: Vec<usize>,
+    ) {
+        let previous = self.results.get_mut(&survival.event);
+        if let Some(previous) = &previous {
+            finding_indices.extend(&previous.findings);
         }
-        findings.sort_unstable();
-        findings.dedup();
+        finding_indices.sort_unstable();
+        finding_indices.dedup();
 
         let mut failovers = survival.details.failovers.clone();
         let mut longest_outage = survival.down_ms;
-        if let Some(known) = known {
+        if let Some(previous) = previous {
+            // The result of workers only adds to that of the event.
             if survival.details.only_workers {
-                known.findings = findings;
-                known.details.add_workers(&survival.details.workers);
+                previous.findings = finding_indices;
+                previous.details.add_workers(&survival.details.workers);
                 return;
             }
 
-            failovers = [known.details.failovers.clone(), failovers].concat();
-            longest_outage = longest_outage.max(known.down_ms);
-            if OutcomeRank::new(known.worst, known.standing) >= OutcomeRank::new(survival, standing)
-            {
-                known.findings = findings;
-                known.down_ms = known.down_ms.and(longest_outage);
-                known.details.failovers = failovers;
+            failovers = [previous.details.failovers.clone(), failovers].concat();
+            longest_outage = longest_outage.max(previous.down_ms);
+            let previous_rank = OutcomeRank::new(previous.worst, previous.standing);
+            let is_previous_worst = previous_rank >= OutcomeRank::new(survival, standing);
+            if is_previous_worst {
+                previous.findings = finding_indices;
+                previous.down_ms = previous.down_ms.and(longest_outage);
+                previous.details.failovers = failovers;
                 return;
             }
         }
 
+        // This is the first or the worst result of its event.
         let causes = survival.causes.iter().map(|cause| self.add_cause(cause)).collect();
         let details = Details {
             findings: Vec::new(),
@@ -492,7 +514,7 @@ impl<'v> Survivals<'v> {
             causes,
             pods: &survival.pods,
             details,
-            findings,
+            findings: finding_indices,
             worst: survival,
             standing,
         };

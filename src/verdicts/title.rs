@@ -1,9 +1,11 @@
-//! The title of a problem: one short sentence without a path or a log. It is never a piece of a
-//! message.
+//! Chooses the title under which a report shows a problem: one short sentence without a path or a
+//! log. A title is never cut out of a longer message.
 //!
-//! A rule has its own title, and a step states one from what it expected and saw. A message that is
-//! such a sentence as a whole serves too. The fallback only names what was expected, behind
-//! `Not met:`.
+//! The first of these that exists is used:
+//!
+//! 1. The title of the rule that found the problem, or the one that the failed step states.
+//! 2. The whole message, if it is such a short sentence.
+//! 3. `Not met:`, followed by the step or the guarantee (the promise that the scenario tests).
 
 use super::{
     Outcome, ScenarioResult,
@@ -11,9 +13,8 @@ use super::{
     step_and_message,
 };
 
-/// In characters.
 const LONGEST_TITLE: usize = 100;
-/// A longer text in quotes is a reply or a line of a log.
+/// A text in quotes that has more characters than this is taken for a reply or a line of a log.
 const LONGEST_QUOTE: usize = 40;
 const FEWEST_WORDS: usize = 3;
 const FILE_TYPES: [&str; 9] = ["conf", "env", "feature", "json", "md", "sh", "tpl", "yaml", "yml"];
@@ -26,23 +27,25 @@ const OPENERS: &str = "a acknowledged after all an another at both clients conta
                        writes";
 
 impl Finding {
-    /// Whether a rule made it.
+    /// Whether a rule made the finding, as opposed to the failed step of a guarantee.
     pub(crate) fn is_of_rule(&self) -> bool {
         self.title.is_some() && self.has_id_of_words()
     }
 
-    /// Whether the id consists of words, such as `section-not-found`. Any other id is a
-    /// guarantee's.
+    /// Whether the id consists of lower-case words, such as `section-not-found`. Any other id is
+    /// that of a guarantee, such as `MCP-P5`.
     fn has_id_of_words(&self) -> bool {
         self.id.starts_with(|first: char| first.is_ascii_lowercase())
     }
 
+    /// Returns the title of the finding, or makes one up from its id and its subject.
     pub(crate) fn title(&self) -> String {
         if let Some(title) = first_title([self.title.as_deref(), Some(&self.text)]) {
             return title;
         }
         if !self.has_id_of_words() {
-            return not_met("", &self.subject, &self.id);
+            let step = "";
+            return not_met(step, &self.subject, &self.id);
         }
         if self.id == "not-tested" {
             let title = format!("{} was not tested", self.subject);
@@ -57,6 +60,7 @@ impl Finding {
                 "A fault keeps guarantees from being tested".into()
             }
             _ if self.id == super::SURVIVAL => "Redis does not survive an event".into(),
+            // `section-not-found` becomes `Section not found`.
             _ => self.id[..1].to_uppercase() + &self.id[1..].replace('-', " "),
         }
     }
@@ -75,6 +79,7 @@ impl ScenarioResult {
         let (step, _) = step_and_message(&self.outcome);
         let (title, fallback) = match self.outcome {
             Outcome::Failed { .. } => return not_met(step, &self.promise, &self.guarantee),
+            // A passed scenario needs a title only if it passed without a crashing container.
             Outcome::Passed => return "A container does not start".into(),
             Outcome::Broken { .. } => (
                 format!("No verdict on whether {}", without_keyword(step)),
@@ -89,7 +94,8 @@ impl ScenarioResult {
     }
 }
 
-/// The fallback for a violation. It names the step if that fits, or else the guarantee.
+/// Returns the fallback title for a violation. It names the step if that fits into a title, or else
+/// the `promise` (the guarantee as a sentence), or else the id of the guarantee.
 pub(crate) fn not_met(step: &str, promise: &str, guarantee: &str) -> String {
     for expected in [without_keyword(step), promise] {
         let title = format!("Not met: {expected}");
@@ -100,6 +106,7 @@ pub(crate) fn not_met(step: &str, promise: &str, guarantee: &str) -> String {
     format!("Not met: a step of {guarantee}")
 }
 
+/// Removes the first word of a step, such as `Then`.
 fn without_keyword(step: &str) -> &str {
     step.split_once(' ').map_or(step, |(_keyword, text)| text)
 }
@@ -123,6 +130,7 @@ pub(crate) fn is_title(text: &str) -> bool {
 
 /// Whether the text seems to contain a reply or a line of a log.
 fn has_log(text: &str) -> bool {
+    // Every second part is between quotes.
     let has_long_quote =
         text.split('"').skip(1).step_by(2).any(|quote| quote.chars().count() > LONGEST_QUOTE);
     has_long_quote
@@ -143,10 +151,10 @@ fn is_path(word: &str) -> bool {
     is_file || word.starts_with(['/', '.']) || word.matches('/').count() > 1
 }
 
-/// The text with a capital letter, unless it may begin with a name.
+/// Returns the text with a capital first letter, unless it may begin with a name.
 pub(crate) fn capitalized(text: &str) -> String {
-    let first = text.split(' ').next().unwrap_or_default();
-    if OPENERS.split_whitespace().any(|opener| opener == first) {
+    let first_word = text.split(' ').next().unwrap_or_default();
+    if OPENERS.split_whitespace().any(|opener| opener == first_word) {
         text[..1].to_uppercase() + &text[1..]
     } else {
         text.to_owned()

@@ -1,4 +1,7 @@
-//! Adds "not tried" rows to the report for each Redis that cannot run.
+//! Adds "not tried" results to the report for each Redis that cannot run.
+//!
+//! The report has one *row*, a [`ScenarioResult`], for each Redis and each *event*: a fault such as
+//! a killed pod. A *system* is one set of manifests under test.
 
 use super::{
     Outcome, ScenarioResult, Verdict,
@@ -17,6 +20,7 @@ impl Verdict {
         {
             templates.insert(survival.event, (scenario.clone(), survival.clone()));
         }
+        // Prefer the events that apply to any deployment.
         if templates.keys().any(|event| event.spec().needs == EventNeeds::Any) {
             templates.retain(|event, _| event.spec().needs == EventNeeds::Any);
         }

@@ -1,6 +1,8 @@
-//! The results of workers: applications that must listen to Redis again after a fault.
+//! The results of *workers*: applications that wait for jobs or messages, and must listen to Redis
+//! again after a fault.
 //!
-//! Their scenarios add lines and findings to the result of an event, but do not change its fate.
+//! The scenarios about workers add lines and findings to the result of an *event* (an injected
+//! fault). They do not change whether its writes count as survived.
 
 use super::{Outcome, Verdict, rule_ids::WORKER_NOT_TESTED};
 use crate::survival::check::listening::ListeningResult;
@@ -10,10 +12,11 @@ use std::fmt;
 /// The effect of one fault on one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct WorkerResult {
-    /// `Deployment shop/worker`.
+    /// The workload, such as `Deployment shop/worker`.
     pub(crate) workload: String,
-    /// `Redis comes back empty`.
+    /// The fault, such as `Redis comes back empty`.
     pub(crate) fault: String,
+    /// Whether the workload listens again.
     #[serde(flatten)]
     pub(crate) listens: ListeningResult,
 }
@@ -33,27 +36,34 @@ struct TestedWorker {
 }
 
 impl Verdict {
-    /// Drops the finding about an application that is no worker, such as a web server, if its
-    /// deployment has a tested one. If the user has named the workloads, each must itself be tested
-    /// with some Redis.
-    pub(crate) fn excuse_other_applications(&mut self, are_named: bool) {
+    /// Drops the "not tested" finding about an application that is no worker, such as a web server,
+    /// if another application of its deployment was tested as a worker.
+    ///
+    /// If the user has named the applications to run, the finding is dropped only if that very
+    /// application was tested with another Redis.
+    pub(crate) fn excuse_other_applications(&mut self, are_named_by_user: bool) {
         let tested = self.tested_workers();
         for scenario in &mut self.scenarios {
-            let Some(row) = scenario.survival.as_deref_mut() else { continue };
-            let in_system: Vec<&TestedWorker> =
+            let Some(survival) = scenario.survival.as_deref_mut() else { continue };
+            let workers_of_system: Vec<&TestedWorker> =
                 tested.iter().filter(|worker| worker.system == scenario.system).collect();
 
-            for result in &row.details.workers {
+            for result in &survival.details.workers {
                 if !matches!(result.listens, ListeningResult::NoWorker { .. }) {
                     continue;
                 }
-                if is_excused(&result.workload, &row.redis, &in_system, are_named) {
-                    row.details.findings.retain(|finding| finding.subject != result.workload);
+                if is_excused(
+                    &result.workload,
+                    &survival.redis,
+                    &workers_of_system,
+                    are_named_by_user,
+                ) {
+                    survival.details.findings.retain(|finding| finding.subject != result.workload);
                 }
 
                 let is_skipped = matches!(scenario.outcome, Outcome::Skipped { .. });
                 let has_untested_worker =
-                    row.details.findings.iter().any(|finding| finding.id == WORKER_NOT_TESTED);
+                    survival.details.findings.iter().any(|finding| finding.id == WORKER_NOT_TESTED);
                 if is_skipped && !has_untested_worker {
                     scenario.outcome = Outcome::Passed;
                 }
@@ -63,12 +73,13 @@ impl Verdict {
 
     fn tested_workers(&self) -> Vec<TestedWorker> {
         let mut tested = Vec::new();
-        for (scenario, row) in self.rows() {
-            for result in &row.details.workers {
-                if result.listens.verdict().is_some() {
+        for (scenario, survival) in self.rows() {
+            for result in &survival.details.workers {
+                let was_tested = result.listens.verdict().is_some();
+                if was_tested {
                     tested.push(TestedWorker {
                         system: scenario.system.clone(),
-                        redis: row.redis.clone(),
+                        redis: survival.redis.clone(),
                         workload: result.workload.clone(),
                     });
                 }
@@ -79,14 +90,19 @@ impl Verdict {
 }
 
 /// Whether a workload that did not listen to `redis` needs no finding. `tested` holds the tested
-/// workers of its system.
-fn is_excused(workload: &str, redis: &str, tested: &[&TestedWorker], are_named: bool) -> bool {
+/// workers of the same manifests.
+fn is_excused(
+    workload: &str,
+    redis: &str,
+    tested: &[&TestedWorker],
+    are_named_by_user: bool,
+) -> bool {
     // It is a worker after all if it listened to this Redis before another fault.
     if tested.iter().any(|worker| worker.redis == redis && worker.workload == workload) {
         return false;
     }
 
-    if are_named {
+    if are_named_by_user {
         tested.iter().any(|worker| worker.workload == workload)
     } else {
         !tested.is_empty()

@@ -1,5 +1,10 @@
 //! Applies the `accept:` entries of the config file to a comparison, and suggests the entries that
 //! would let a change pass. Both get their ids from one function, so that they agree.
+//!
+//! The command `gate` compares two versions of the manifests. A [`Change`] is the result of one
+//! event (an injected fault) or one guarantee in both versions, and its [`Turn`] says whether it
+//! got better or worse. A result is *open* if its effect on the data is unknown. A *remark* is a
+//! note in the report.
 
 use super::{Change, Changes, Found, Turn};
 use crate::{
@@ -8,11 +13,14 @@ use crate::{
 };
 use std::{collections::BTreeSet, path::Path};
 
+/// The id that accepts a result or a file that could not be tested.
 const NOT_TESTED: &str = "not-tested";
+/// The id that accepts the removal of a Redis.
 const REMOVED: &str = "redis-removed";
 
 impl Changes {
-    /// The ids that accept a result: those of its causes, or else of its guarantee or event.
+    /// Returns the ids that the config file must list to accept a result: those of its causes, or
+    /// else that of its guarantee or its event.
     fn ids<'c>(&'c self, change: &'c Change) -> Vec<&'c str> {
         let mut causes: Vec<&str> = Vec::new();
         for index in &change.findings {
@@ -26,9 +34,11 @@ impl Changes {
         }
 
         match (change.turn, change.after.or(change.before)) {
+            // The result is that of a guarantee, whose id is the subject.
             (_, Some(Found::Standing(_))) => vec![&change.subject],
             (Turn::Gone, _) => vec![REMOVED],
             (Turn::Unknown, _) if !change.is_loss() => vec![NOT_TESTED],
+            // `what` describes the event, such as `pod deleted`.
             _ if causes.is_empty() => vec![
                 Event::from_words(&change.what).map_or(change.what.as_str(), |event| event.name()),
             ],
@@ -65,19 +75,21 @@ impl Changes {
         entries.iter().copied().filter(|&(id, path)| !is_covered(&entries, id, path)).collect()
     }
 
-    /// Accepts every failing or undecided result whose ids all have a reason. `reason` looks up the
-    /// user's reason for an id and a path.
-    pub(crate) fn accept(&mut self, reason: impl Fn(&str, Option<&str>) -> Option<String>) {
+    /// Accepts every failing or undecided result whose ids all have a reason. `reason_for` looks up
+    /// the user's reason for an id and a path.
+    pub(crate) fn accept(&mut self, reason_for: impl Fn(&str, Option<&str>) -> Option<String>) {
         for index in 0..self.changes.len() {
             let change = &self.changes[index];
-            let Some(remarks) = self.acceptance_remarks(change, &reason) else { continue };
-            if change.turn.fails(true) || change.turn.is_open() {
+            let Some(remarks) = self.acceptance_remarks(change, &reason_for) else { continue };
+            // A result that fails only with `--strict` can be accepted too.
+            let strict = true;
+            if change.turn.fails(strict) || change.turn.is_open() {
                 self.remarks.extend(remarks);
                 self.changes[index].turn = Turn::Accepted;
             }
         }
 
-        if let Some(reason) = reason(NOT_TESTED, None) {
+        if let Some(reason) = reason_for(NOT_TESTED, None) {
             self.accept_untested_files(&reason);
         }
     }
@@ -86,11 +98,11 @@ impl Changes {
     fn acceptance_remarks(
         &self,
         change: &Change,
-        reason: &impl Fn(&str, Option<&str>) -> Option<String>,
+        reason_for: &impl Fn(&str, Option<&str>) -> Option<String>,
     ) -> Option<Vec<String>> {
         let mut remarks = Vec::new();
         for id in self.ids(change) {
-            let reason = reason(id, Some(&change.system))?;
+            let reason = reason_for(id, Some(&change.system))?;
             remarks.push(format!("{id} is accepted for {}: {reason}", change.system));
         }
         Some(remarks)

@@ -1,11 +1,15 @@
 //! Records the tests that a comparison did not run, could not run, or ran once for several
 //! deployments.
+//!
+//! The command `gate` compares two versions of the manifests: the *base* and the *change*. It tests
+//! *guarantees* (promises about the deployment) and *events* (injected faults) in both. The
+//! [`Turn`] of a result says whether it got better or worse.
 
 use super::{Changes, Found, Turn};
 use crate::verdicts::ScenarioResult;
 use serde::Serialize;
 
-/// The tests of a system or deployment that had not run when the gate ended early.
+/// The tests of one set of manifests that had not run when the command `gate` ended early.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct NotRun {
     pub(crate) system: String,
@@ -30,14 +34,16 @@ impl Changes {
     /// Marks a guarantee as undecided, because the change edits something that this scenario
     /// checks, and the scenario cannot run.
     pub(crate) fn add_unguarded(&mut self, system: &str, result: &ScenarioResult) {
-        let of_guarantee = self
+        let changes_of_guarantee = self
             .changes
             .iter_mut()
             .filter(|change| change.system == system && change.subject == result.guarantee);
-        for change in of_guarantee.filter(|change| change.turn > Turn::Unknown) {
+        // Turns are ordered from the worst to the best, so a result that got worse stays so.
+        for change in changes_of_guarantee.filter(|change| change.turn > Turn::Unknown) {
             change.turn = Turn::Unknown;
             change.after = Some(Found::Standing(result.outcome.standing()));
-            // Its other scenarios may hold, but this one had no verdict at the base either.
+            // The guarantee's other scenarios may have held at the base, but this one had no
+            // verdict there either.
             if change.before.is_some_and(|before| !before.is_bad()) {
                 change.before = change.after;
             }
@@ -53,16 +59,19 @@ impl Changes {
         self.shared.entry(leader.to_owned()).or_default().push(follower.to_owned());
     }
 
+    /// Whether any result is worse than at the base.
     pub(crate) fn has_regression(&self) -> bool {
         self.turned(&[Turn::Worse]).next().is_some()
     }
 
-    /// Whether nothing fails, is open or is accepted, and there is no new finding.
+    /// Whether there is nothing to report: no result fails, is undecided or is accepted, and there
+    /// is no new finding.
     pub(crate) fn is_uneventful(&self) -> bool {
         let are_settled = self
             .changes
             .iter()
             .all(|change| matches!(change.turn, Turn::Same | Turn::AsBad | Turn::Better));
-        are_settled && self.undecided.is_empty() && self.findings_to_show(false).is_empty()
+        let strict = false;
+        are_settled && self.undecided.is_empty() && self.findings_to_show(strict).is_empty()
     }
 }

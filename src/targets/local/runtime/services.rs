@@ -1,4 +1,5 @@
-//! Translates Services into nftables rules, as kube-proxy does, and loads rules with `nft`.
+//! Translates Services into nftables rules, as kube-proxy does, and loads rules with `nft`. This is
+//! a part of the local target, which runs pods as processes on this machine.
 //!
 //! All Services share one table. It is replaced as a whole in one transaction, so that no packet
 //! meets half a change.
@@ -32,7 +33,8 @@ struct ServiceChains {
     chains: String,
     /// The entries of the map from a frontend to its chain.
     dispatch_entries: Vec<String>,
-    /// `IP . IP` for each endpoint: source and destination of a pod's connection to itself.
+    /// The pair `IP . IP` for each endpoint. It matches the source and the destination of a pod's
+    /// connection to itself, a so-called hairpin connection.
     hairpin_pairs: BTreeSet<String>,
 }
 
@@ -40,12 +42,12 @@ struct ServiceChains {
 /// Established ones keep their endpoint, as with kube-proxy.
 ///
 /// * A ClusterIP that has no endpoints or does not exist refuses connections at once.
-/// * It also refuses a pod that it answered over UDP before. Unlike with kube-proxy, a UDP client
-///   keeps its endpoint if only that one leaves.
+/// * Such a ClusterIP also refuses a UDP client that it has answered before. Unlike with
+///   kube-proxy, a UDP client keeps an endpoint that has left, as long as other endpoints remain.
 /// * Endpoints are chosen at random, or by the client's address with session affinity.
-/// * The resolver is reached through its ClusterIP, like the pods of a cluster's DNS server.
-/// * A pod that reaches itself through its Service sees the node as the source. It would drop a
-///   packet from its own address as forged.
+/// * The DNS resolver is reached through its ClusterIP, like the pods of a cluster's DNS server.
+/// * A pod that reaches itself through its Service sees `node` as the source. Otherwise it would
+///   drop the packet from its own address as forged.
 /// * A connection to a published port of a Compose container comes from the gateway, as in Docker.
 ///   `hosts` are the addresses of the Compose host.
 pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr) -> String {
@@ -59,6 +61,7 @@ pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr
     let filter_udp = service_chains.udp_filter_rules();
     let from_host = service_chains.host_source_rules(hosts);
     let hairpin = service_chains.hairpin_rule(node);
+    // `RESOLVER` is the resolver's ClusterIP, and `NAME_SERVER` its own address.
     let to_resolver =
         format!("  ip daddr {} dnat to {}\n", Network::RESOLVER, Network::NAME_SERVER);
     let refuse = refusal_rules();

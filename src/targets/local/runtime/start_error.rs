@@ -1,4 +1,5 @@
-//! The error for a container that could not be started.
+//! The error for a container that the local target, which runs pods as processes on this machine,
+//! could not start.
 
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -7,10 +8,10 @@ use std::io;
 /// kubelet reports as `RunContainerError`.
 #[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum StartError {
-    /// There is no such program in the container; 127 in a shell.
+    /// There is no such program in the container. A shell exits with 127 in this case.
     #[error("{0}")]
     NotFound(String),
-    /// The program may not be run by this user; 126 in a shell.
+    /// The program may not be run by this user. A shell exits with 126 in this case.
     #[error("{0}")]
     NotPermitted(String),
     /// The specification cannot be met for another reason, such as a user that does not exist

@@ -1,6 +1,8 @@
-//! Creates and removes the directories that back volumes.
+//! Creates and removes the directories that back volumes on the local target, which runs pods as
+//! processes on this machine.
 //!
-//! They are in the run directory, so they outlive pods and are removed when the run ends.
+//! They are in the temporary directory of the run, so they outlive pods and are removed when the
+//! run ends. The *name* of a volume is its path below `volumes/` in that directory.
 
 use super::super::this_node;
 use crate::targets::{TargetError, Volume};
@@ -39,20 +41,21 @@ pub fn directory(name: &str, mode: u32) -> io::Result<PathBuf> {
 /// Returns the directory of a tmpfs volume, like an `emptyDir` with `medium: Memory`. The first
 /// call creates it.
 ///
-/// `bytes` is its `sizeLimit`. Data that a container writes there counts as the container's memory.
+/// `size_limit` is its `sizeLimit` in bytes. Data that a container writes there counts as the
+/// container's memory.
 ///
 /// # Errors
 /// If the name points outside the volumes' directory, or the mount fails.
-pub fn memory(name: &str, mode: u32, bytes: Option<u64>) -> io::Result<PathBuf> {
+pub fn memory(name: &str, mode: u32, size_limit: Option<u64>) -> io::Result<PathBuf> {
     let path = volume_path(name)?;
     if !path.exists() {
         directory(name, mode)?;
 
-        let size = match bytes {
-            Some(bytes) => format!(",size={bytes}"),
+        let size_option = match size_limit {
+            Some(size_limit) => format!(",size={size_limit}"),
             None => String::new(),
         };
-        let options = format!("mode={mode:o}{size}");
+        let options = format!("mode={mode:o}{size_option}");
         mount(
             Some("tmpfs"),
             &path,
@@ -94,7 +97,7 @@ impl Volume for MemoryVolume {
 
     fn resize(&self, bytes: u64) -> Result<(), TargetError> {
         loop {
-            // A size of 0 means no limit.
+            // The size is at least 1, because 0 would mean no limit.
             let size = bytes.max(self.used()?).max(1);
             let flags = MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
             let options = format!("size={size}");
@@ -102,9 +105,8 @@ impl Volume for MemoryVolume {
             match mount(None::<&str>, &self.0, None::<&str>, flags, Some(options.as_str())) {
                 // The content has outgrown `size` since it was measured: try again.
                 Err(Errno::EINVAL) if self.used()? > size => {}
-                resized => {
-                    return resized
-                        .map_err(|error| TargetError::broken("resizing a volume", error));
+                result => {
+                    return result.map_err(|error| TargetError::broken("resizing a volume", error));
                 }
             }
         }

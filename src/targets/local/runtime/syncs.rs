@@ -1,11 +1,13 @@
 //! The hidden subcommand `__syncs VOLUME PID…`, which simulates the data loss of a power failure.
 //!
-//! It traces the processes with ptrace and notes how long each file was at its last sync. When all
-//! processes have ended, it truncates each file to that length. It is a process of its own, because
-//! a tracer waits for any child.
+//! The subcommand traces the processes of a pod with ptrace, and notes how long each file of the
+//! volume was at its last sync, such as `fsync`. When all processes have ended, it truncates each
+//! file to that length. This *tracer* is a process of its own, because it has to wait for any
+//! child.
 //!
 //! The volume's content at the start counts as synced. Renames, deletions and overwrites are never
-//! undone. Once standard input is closed, a thread that begins a sync stays stopped.
+//! undone. Once the caller closes the tracer's standard input, a thread that begins a sync stays
+//! stopped.
 
 use nix::{
     errno::Errno,
@@ -104,7 +106,8 @@ fn print_report(report: &TracerReport) -> io::Result<()> {
     reason = "the tracer is a process of its own, which holds on to the volume in this way"
 )]
 fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
-    // From here on the volume is `.`, because a container may replace a part of its path by a link.
+    // From here on the volume is addressed as `.`, because a container may replace a part of the
+    // volume's path by a symbolic link.
     env::set_current_dir(volume)?;
 
     let mut threads = HashSet::new();
@@ -120,9 +123,9 @@ fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
     discard_unsynced(Path::new("."), &synced)
 }
 
-/// Attaches to the threads that are not `known` yet, and returns whether there were any. The kernel
-/// attaches the threads and children that they start later.
-fn attach_new_threads(task_directory: &Path, known: &mut HashSet<Pid>) -> io::Result<bool> {
+/// Attaches to the threads that are not in `known_threads` yet, and returns whether there were any.
+/// The kernel attaches the threads and children that they start later.
+fn attach_new_threads(task_directory: &Path, known_threads: &mut HashSet<Pid>) -> io::Result<bool> {
     let options = Options::PTRACE_O_TRACECLONE
         | Options::PTRACE_O_TRACEFORK
         | Options::PTRACE_O_TRACEVFORK
@@ -130,12 +133,12 @@ fn attach_new_threads(task_directory: &Path, known: &mut HashSet<Pid>) -> io::Re
     // The process may have ended, for example if it was a probe.
     let Ok(tasks) = fs::read_dir(task_directory) else { return Ok(false) };
 
-    let known_before = known.len();
+    let known_before = known_threads.len();
     for task in tasks.flatten() {
         let thread_id: i32 =
             task.file_name().to_string_lossy().parse().map_err(io::Error::other)?;
         let thread = Pid::from_raw(thread_id);
-        if !known.insert(thread) {
+        if !known_threads.insert(thread) {
             continue;
         }
 
@@ -145,7 +148,7 @@ fn attach_new_threads(task_directory: &Path, known: &mut HashSet<Pid>) -> io::Re
         }
         unless_gone(attached)?;
     }
-    Ok(known.len() > known_before)
+    Ok(known_threads.len() > known_before)
 }
 
 /// Whether the thread with this `/proc` directory has ended, or is traced by this process already.
@@ -168,9 +171,11 @@ fn track_syncs(synced: &mut FileLengths) -> io::Result<()> {
         let Some(thread) = wait_for_system_call()? else { return Ok(()) };
         let Some(call) = unless_gone(read_system_call(thread))? else { continue };
 
-        if let Some(covered) = syncs_in_progress.remove(&thread) {
+        // A thread stops twice for each system call: at its entry and at its exit. So the next stop
+        // of a thread with a sync in progress is the end of that sync.
+        if let Some(covered_lengths) = syncs_in_progress.remove(&thread) {
             if call.result == 0 {
-                synced.extend(covered);
+                synced.extend(covered_lengths);
             }
             print_report(&TracerReport::SyncEnded)?;
         } else if let Some(paths) = files_synced_by(thread, &call)? {

@@ -1,5 +1,5 @@
 //! Finds the Python virtual environments that a script may use, and the Python installations that
-//! they link to.
+//! they link to. A container that runs a script of this machine needs these folders mounted.
 
 use std::{
     fs,
@@ -12,11 +12,11 @@ const SHEBANG_LIMIT: u64 = 256;
 /// The longest chain of symbolic links that is followed, as in Linux.
 const MAX_LINKS: usize = 40;
 
-/// Returns the folders that a container must have at their original paths to run `script`. A
-/// virtual environment has absolute paths in its links and scripts.
+/// Returns the folders that a container must have at their original paths to run `script`. The
+/// paths matter because a virtual environment has absolute paths in its links and scripts.
 ///
-/// An environment counts if the script's first line names it, if it is the script's `folder`, or if
-/// it is directly inside that folder.
+/// `folder` is the folder that is mounted with the script, if any. An environment counts if the
+/// script's first line names it, if it is that folder, or if it is directly inside that folder.
 pub(super) fn folders_for(script: &Path, folder: Option<&Path>) -> Vec<PathBuf> {
     let Some(interpreter) = interpreter_of(script) else { return Vec::new() };
 
