@@ -1,11 +1,14 @@
 //! Runs one client per shard that writes before, during and after the event.
 //!
-//! The clients follow a [`LiveRoute`] to the master, such as a Service or the Sentinels. When they
-//! stop, their writes are summarised in the observation, from which outages and losses are
-//! computed.
+//! An event is the failure that the run injects, and a shard is one master with its data. The
+//! clients follow a [`LiveRoute`] to the master, such as a Service or the Sentinels. A `Ledger`
+//! lists their writes, each with its answer.
+//!
+//! When the clients stop, their writes are summarised in the observation: the run's record, from
+//! which outages and losses are computed.
 
 use super::{
-    SurvivalRun,
+    NO_STEADY_TIME, SurvivalRun,
     route::LiveRoute,
     shards::{ClientData, LiveShard},
     writer::ShardWriter,
@@ -48,7 +51,8 @@ impl SurvivalRun {
             // The next poll starts the clients on this route.
             self.route.replace(Some(route));
             let mut progress = WaitProgress::since(&self.view(), self.deployment.now_ms());
-            let problems = self.settle(&mut progress, 0, |_| false).await?.problems;
+            // Select no problem of the servers, so that only those of the clients count.
+            let problems = self.settle(&mut progress, NO_STEADY_TIME, |_| false).await?.problems;
             if problems.is_empty() {
                 return Ok(());
             }
@@ -60,8 +64,8 @@ impl SurvivalRun {
         )))
     }
 
-    /// Replaces the clients with ones that write this kind of data until their writes are read
-    /// back.
+    /// Replaces the clients with ones that write this kind of data. They write until their writes
+    /// are read back.
     pub(crate) async fn keep_writing(&self, data: ClientData) -> Result {
         self.stop_clients().await?;
         self.scenario_data.set(Some(data));
@@ -76,7 +80,7 @@ impl SurvivalRun {
     /// Returns the live write counts of the first shard's client, or `None` if it is not running.
     pub(crate) fn write_progress(&self) -> Option<watch::Receiver<traffic::Progress>> {
         let shards = self.shards.borrow();
-        let (_, writing) = shards.first()?.writer.current.as_ref()?;
+        let (_endpoint, writing) = shards.first()?.writer.current.as_ref()?;
         Some(writing.progress())
     }
 
@@ -122,8 +126,8 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Returns the shard's address in this view, or `None` if its client should keep the address
-    /// that it has.
+    /// Returns the shard's address in this view, which is the result of one poll. Returns `None` if
+    /// the shard's client should keep the address that it has.
     fn new_client_endpoint(
         &self,
         shard_index: usize,
@@ -221,22 +225,24 @@ fn may_have_answered(member: &Member, write: &Write) -> bool {
     write.run_id.is_none() || write.run_id.as_deref() == member.run_id.as_deref()
 }
 
-/// Groups consecutive writes that have the same outcome and the same server.
+/// Groups consecutive writes that have the same outcome and the same server into streaks.
 ///
 /// `lost` holds the answer times of the acknowledged writes that were missing at the end. An answer
-/// such as NOGROUP is neither a write nor a failure: only the wait for it counts.
+/// such as NOGROUP comes from a working Redis, so it is neither a write nor a failure. Only the
+/// wait for it counts.
 fn summarise(
     writes: &[Write],
     lost: &BTreeSet<u64>,
     to_ms: impl Fn(u64) -> u64,
 ) -> Vec<WriteStreak> {
     let mut writes: Vec<&Write> = writes.iter().collect();
-    // With several connections, answers come in another order than the writes were sent.
+    // With several connections, answers come in another order than the writes were sent. A write
+    // is "missed" if it failed because Redis was unavailable.
     writes.sort_by_key(
         |write| if write.is_missed() { write.sent_unix_ns } else { write.answered_unix_ns },
     );
 
-    let mut groups: Vec<WriteStreak> = Vec::new();
+    let mut streaks: Vec<WriteStreak> = Vec::new();
     let mut last_acknowledged_ms: u64 = 0;
     // When the first of the directly preceding requests with an answer such as NOGROUP was sent.
     let mut skipped_since_ms: Option<u64> = None;
@@ -251,6 +257,7 @@ fn summarise(
         }
 
         let answered_ms = to_ms(write.answered_unix_ns);
+        // Record the time for which the client waited, if the answer was slow.
         let mut waits = Vec::new();
         if write.is_acknowledged() {
             let waiting_since_ms = last_acknowledged_ms.max(sent_ms);
@@ -261,9 +268,9 @@ fn summarise(
         }
 
         let single = group_of_one(write, answered_ms, waits, lost);
-        append_or_merge(&mut groups, single);
+        append_or_merge(&mut streaks, single);
     }
-    groups
+    streaks
 }
 
 fn group_of_one(
@@ -282,20 +289,20 @@ fn group_of_one(
     WriteStreak { from_ms: answered_ms, until_ms: answered_ms, count: 1, outcome, server, waits }
 }
 
-/// Merges `next` into the last group if both have the same server and the same kind of outcome.
-/// Otherwise `next` starts a new group.
-fn append_or_merge(groups: &mut Vec<WriteStreak>, next: WriteStreak) {
-    if let Some(last) = groups.last_mut()
+/// Merges `next` into the last streak if both have the same server and the same kind of outcome.
+/// Otherwise `next` starts a new streak.
+fn append_or_merge(streaks: &mut Vec<WriteStreak>, next: WriteStreak) {
+    if let Some(last) = streaks.last_mut()
         && last.server == next.server
         && mem::discriminant(&last.outcome) == mem::discriminant(&next.outcome)
     {
         last.until_ms = last.until_ms.max(next.until_ms);
         last.count += next.count;
-        // A group of failed writes keeps the last error.
+        // A streak of failed writes keeps the last error.
         last.outcome = next.outcome;
         last.waits.extend(next.waits);
     } else {
-        groups.push(next);
+        streaks.push(next);
     }
 }
 

@@ -3,6 +3,10 @@
 //!
 //! A "set-up" is a workload that forms the cluster, usually a Job that runs
 //! `redis-cli --cluster create`. A set-up that gave up before all nodes were up is run again.
+//!
+//! Here a node is a Redis in cluster mode, not a Kubernetes node. A `Member` is one running Redis
+//! container, and a `HealthView` is the state of all members at one poll. `watch` polls until its
+//! closure returns `Poll::Ready`.
 
 use super::{
     SurvivalRun,
@@ -78,23 +82,24 @@ impl SurvivalRun {
     /// if the Redis under test is not in cluster mode.
     pub(super) async fn form_cluster(&self, started: &SettledState) -> Result<bool> {
         let nodes = self.cluster_nodes(&started.view);
-        if !nodes.iter().any(|node| self.deployment.servers[0].runs(node)) {
+        if !nodes.iter().any(|node| self.server_under_test().runs(node)) {
             return Ok(false);
         }
 
         // Scenarios may share a deployment, and only the first of them forms the cluster.
         let cluster_id = nodes.into_iter().filter_map(|node| node.run_id).min().unwrap_or_default();
         let mut interventions = self.plan.interventions.lock().await;
-        let forming = match interventions.clusters.get(&cluster_id) {
+        let origin = match interventions.clusters.get(&cluster_id) {
             Some(known) => known.clone(),
             None => self.await_or_form().await?,
         };
-        interventions.clusters.insert(cluster_id, forming.clone());
-        // The latest view decides which workloads belong to this cluster.
+        interventions.clusters.insert(cluster_id, origin.clone());
+        // Poll again, because later stages decide from the latest view which workloads belong to
+        // this cluster.
         let view = self.poll().await?;
 
         self.cluster_formed_at_ms.set(view.at_ms);
-        self.record_origin(forming);
+        self.record_origin(origin);
         Ok(true)
     }
 
@@ -104,10 +109,11 @@ impl SurvivalRun {
             ClusterOrigin::ByManifests(early_starts) => {
                 observation.early_starts.extend(early_starts);
             }
-            ClusterOrigin::ByRun(failed) => {
+            ClusterOrigin::ByRun(failed_setup) => {
                 observation.formed_cluster = true;
-                observation.failed_job_exit = failed.as_ref().and_then(|setup| setup.exit_code);
-                observation.failed_job = failed.map(|setup| (setup.name, setup.log));
+                observation.failed_job_exit =
+                    failed_setup.as_ref().and_then(|setup| setup.exit_code);
+                observation.failed_job = failed_setup.map(|setup| (setup.name, setup.log));
             }
         }
     }
@@ -132,7 +138,8 @@ impl SurvivalRun {
         for setup in &setups {
             self.run_again(setup).await?;
         }
-        // The nodes of a formed cluster do not show whether a set-up is yet to reset them.
+        // If the cluster is formed already, a set-up may still reset it. The nodes do not show
+        // that, so wait for the set-ups themselves.
         if has_slots(&nodes) {
             self.await_first_attempts(&setups).await?;
         }
@@ -146,10 +153,11 @@ impl SurvivalRun {
     /// forming took, and a margin.
     async fn await_first_attempts(&self, setups: &[&Object]) -> Result {
         let forming_ms = self.cluster_formed_at_ms.get().min(FORMING_TIMEOUT_MS);
-        let until = self.deployment.now_ms() + forming_ms + self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + forming_ms + self.timeouts.slack;
 
         for setup in setups {
-            let poll = async |view: &HealthView| self.poll_first_attempt(setup, view, until).await;
+            let poll =
+                async |view: &HealthView| self.poll_first_attempt(setup, view, until_ms).await;
             let has_exited = self.watch(poll).await?;
             if !has_exited {
                 self.tracker.borrow_mut().unfinished_setup = Some(setup.subject());
@@ -158,22 +166,23 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Returns `Ready(true)` once the set-up has exited, and `Ready(false)` at the time `until`.
+    /// Returns `Ready(true)` once the set-up has exited, and `Ready(false)` at the time `until_ms`.
     async fn poll_first_attempt(
         &self,
         setup: &Object,
         view: &HealthView,
-        until: u64,
+        until_ms: u64,
     ) -> Result<Poll<bool>> {
         let attempts = SetupAttempts::fetch(self.target(), setup).await?;
         let has_exited = attempts.is_none_or(|attempts| attempts.ended > 0);
-        if has_exited || view.at_ms >= until {
+        if has_exited || view.at_ms >= until_ms {
             return Ok(Poll::Ready(has_exited));
         }
-        Ok(self.awaiting("the set-up of the cluster to end", until))
+        Ok(self.awaiting("the set-up of the cluster to end", until_ms))
     }
 
-    /// Returns the assumption about a set-up that `up` started and that has not exited.
+    /// Returns a note for the report if `docker compose up` started a set-up that has not exited. A
+    /// pass then assumes that this set-up resets nothing later.
     pub(crate) fn unfinished_setup_assumption(&self) -> Option<Assumption> {
         let setup = self.tracker.borrow().unfinished_setup.clone()?;
         Some(Assumption::new(
@@ -186,12 +195,12 @@ impl SurvivalRun {
 
     /// Waits for a new pod in place of each node. Returns the new nodes that started in time.
     async fn await_replacements(&self, old_nodes: &[Member]) -> Result<Vec<Member>> {
-        let until = self.deployment.now_ms() + FORMING_TIMEOUT_MS;
+        let until_ms = self.deployment.now_ms() + FORMING_TIMEOUT_MS;
         self.watch(async |view| {
             let mut nodes = self.cluster_nodes(view);
             nodes.retain(|node| old_nodes.iter().all(|old| old.uid != node.uid));
-            if nodes.len() < old_nodes.len() && view.at_ms < until {
-                return Ok(self.awaiting("the cluster nodes to start again", until));
+            if nodes.len() < old_nodes.len() && view.at_ms < until_ms {
+                return Ok(self.awaiting("the cluster nodes to start again", until_ms));
             }
             Ok(Poll::Ready(nodes))
         })
@@ -201,12 +210,13 @@ impl SurvivalRun {
     /// Returns the members that are in cluster mode and belong to the cluster under test.
     fn cluster_nodes(&self, view: &HealthView) -> Vec<Member> {
         // A workload that is too small for a cluster is one part of a cluster of several workloads.
-        let (_, _, pod_count) = &self.expected.pods[0];
+        // The first entry is that of the Redis under test.
+        let (_workload, _container, pod_count) = &self.expected.pods[0];
         let spans_workloads = *pod_count < MIN_MASTERS;
 
         let mut nodes = Vec::new();
         for (member, redis) in view.redis() {
-            let belongs = spans_workloads || self.deployment.servers[0].runs(member);
+            let belongs = spans_workloads || self.server_under_test().runs(member);
             if belongs && !redis.cluster.is_empty() {
                 nodes.push(member.clone());
             }
@@ -220,11 +230,12 @@ impl SurvivalRun {
         let pods_may_form = setups.is_empty() && setup::may_be_in_pods(&self.plan.set);
         setups.retain(|setup| self.plan.can_run(setup));
 
-        let too_early = self.await_setups(&setups, pods_may_form).await?;
+        // Run the set-ups again that gave up before the nodes were up.
+        let early_setups = self.await_setups(&setups, pods_may_form).await?;
         let mut early_starts = Vec::new();
-        if !too_early.is_empty() && !has_slots(&self.cluster_nodes(&self.poll().await?)) {
+        if !early_setups.is_empty() && !has_slots(&self.cluster_nodes(&self.poll().await?)) {
             self.await_dns().await?;
-            for setup in too_early {
+            for setup in early_setups {
                 early_starts.push(self.run_again(setup).await?);
             }
             self.await_setups(&setups, pods_may_form).await?;
@@ -235,18 +246,20 @@ impl SurvivalRun {
             return Ok(ClusterOrigin::ByManifests(early_starts));
         }
 
-        let failed = self.first_failure(&setups).await?.or_else(|| self.failure_in_server_pods());
+        // The manifests have not formed the cluster, so the run does it.
+        let failed_setup =
+            self.first_failure(&setups).await?.or_else(|| self.failure_in_server_pods());
         self.create_cluster(&nodes).await?;
 
-        let until = self.deployment.now_ms() + self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + self.timeouts.slack;
         self.watch(async |view| {
-            if is_formed(&self.cluster_nodes(view)) || view.at_ms > until {
+            if is_formed(&self.cluster_nodes(view)) || view.at_ms > until_ms {
                 return Ok(Poll::Ready(()));
             }
-            Ok(self.awaiting("the cluster nodes to meet", until))
+            Ok(self.awaiting("the cluster nodes to meet", until_ms))
         })
         .await?;
-        Ok(ClusterOrigin::ByRun(failed))
+        Ok(ClusterOrigin::ByRun(failed_setup))
     }
 
     /// Waits until the cluster is formed, or until each set-up has failed while all nodes were up.
@@ -325,7 +338,7 @@ impl SurvivalRun {
     }
 
     /// Gives each node its own config epoch. Masters with the same epoch raise it after they have
-    /// met, and a replica that misses this gets no votes.
+    /// met, and a replica that misses this change gets no votes in a failover.
     async fn assign_epochs(&self, nodes: &[Member]) -> Result {
         for (index, node) in nodes.iter().enumerate() {
             let epoch = (index + 1).to_string();
@@ -350,13 +363,14 @@ impl SurvivalRun {
 
     /// Assigns the replicas to the masters in turn, each as soon as it knows its master.
     async fn attach_cluster_replicas(&self, masters: &[Member], replicas: &[Member]) -> Result {
-        let until = self.deployment.now_ms() + self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + self.timeouts.slack;
         for (replica, master) in replicas.iter().zip(masters.iter().cycle()) {
             let master_node = master.redis().and_then(RedisStatus::myself);
             let master_id = master_node.map(|node| node.id.clone()).unwrap_or_default();
 
-            // Nodes that cannot meet are reported as a split cluster.
-            if self.await_known_node(replica, &master_id, until).await? {
+            // A replica that never meets its master is left as it is. It is reported later as a
+            // split cluster.
+            if self.await_known_node(replica, &master_id, until_ms).await? {
                 self.cluster_command(replica, "REPLICATE", &[master_id]).await?;
             }
         }
@@ -364,13 +378,18 @@ impl SurvivalRun {
     }
 
     /// Waits until `member` knows the node with this id. Returns whether that happened in time.
-    async fn await_known_node(&self, member: &Member, node_id: &str, until: u64) -> Result<bool> {
+    async fn await_known_node(
+        &self,
+        member: &Member,
+        node_id: &str,
+        until_ms: u64,
+    ) -> Result<bool> {
         self.watch(async |view| {
             let is_known = knows_node(view, member, node_id);
-            if is_known || view.at_ms > until {
+            if is_known || view.at_ms > until_ms {
                 return Ok(Poll::Ready(is_known));
             }
-            Ok(self.awaiting("the cluster nodes to meet", until))
+            Ok(self.awaiting("the cluster nodes to meet", until_ms))
         })
         .await
     }
@@ -384,10 +403,12 @@ impl SurvivalRun {
         let reply = self.deployment.client.command(&endpoint, &words).await?;
         match reply.answer {
             Answer::Value(_) => Ok(()),
-            Answer::Refused(why) | Answer::Unknown(why) => Err(SurvivalError::Untested(format!(
-                "the manifests form no cluster, and CLUSTER {name} fails on {}: {why}",
-                node.pod
-            ))),
+            Answer::Refused(reason) | Answer::Unknown(reason) => {
+                Err(SurvivalError::Untested(format!(
+                    "the manifests form no cluster, and CLUSTER {name} fails on {}: {reason}",
+                    node.pod
+                )))
+            }
         }
     }
 }
@@ -406,8 +427,8 @@ struct SetupWatch<'w, 's> {
 }
 
 impl<'s> SetupWatch<'_, 's> {
-    /// Returns `Ready` when nothing works on the cluster any more, or at the deadline. The result
-    /// lists the set-ups that gave up too early.
+    /// Returns `Ready` when no set-up or pod is forming the cluster any more, or at the deadline.
+    /// The result lists the set-ups that gave up too early.
     async fn poll(&mut self, view: &HealthView) -> Result<Poll<Vec<&'s Object>>> {
         let run = self.run;
         let nodes = run.cluster_nodes(view);
@@ -417,7 +438,7 @@ impl<'s> SetupWatch<'_, 's> {
         }
 
         let mut is_forming = self.pods_may_form && !is_formed(&nodes);
-        let mut too_early = Vec::new();
+        let mut early_setups = Vec::new();
         for &setup in self.setups {
             let Some(attempts) = SetupAttempts::fetch(run.target(), setup).await? else { continue };
             let early_attempts = self.early_attempts.entry(setup.key()).or_insert(attempts.begun);
@@ -425,13 +446,14 @@ impl<'s> SetupWatch<'_, 's> {
                 *early_attempts = attempts.begun;
             }
 
+            // A set-up has had its chance once an attempt has ended that began with all nodes up.
             let has_had_its_chance = attempts.ended > *early_attempts;
             if attempts.is_over && !has_had_its_chance {
-                too_early.push(setup);
+                early_setups.push(setup);
             }
 
-            // A Job may go on to create users or data. Any other workload may be restarted, and so
-            // never end.
+            // Once the cluster is formed, only a Job is still awaited, because it may go on to
+            // create users or data. Any other workload may be restarted, and so never end.
             let has_work = if has_slots(&nodes) {
                 !is_formed(&nodes) || setup.kind() == "Job"
             } else {
@@ -443,6 +465,6 @@ impl<'s> SetupWatch<'_, 's> {
         if is_forming && view.at_ms < self.deadline_ms {
             return Ok(run.awaiting("the manifests to form the cluster", self.deadline_ms));
         }
-        Ok(Poll::Ready(too_early))
+        Ok(Poll::Ready(early_setups))
     }
 }

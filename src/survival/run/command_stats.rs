@@ -4,6 +4,7 @@ use super::SurvivalRun;
 use crate::survival::Result;
 use std::collections::BTreeMap;
 
+/// How often one command was called.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CallCount {
     pub(crate) succeeded: u64,
@@ -14,7 +15,7 @@ pub(crate) struct CallCount {
 /// The call counts of each command, summed over all Redis of the deployment.
 #[derive(Debug, Default)]
 pub(crate) struct CommandStats {
-    /// The processes that were asked. A restart changes the id and resets the counts.
+    /// The `run_id` of each Redis that was asked. A restart changes the id and resets the counts.
     run_ids: Vec<Option<String>>,
     /// The keys are command names in lower case.
     counts: BTreeMap<String, CallCount>,
@@ -65,7 +66,8 @@ impl SurvivalRun {
     /// not answer `INFO`.
     pub(crate) async fn command_stats(&self) -> Result<Option<CommandStats>> {
         let view = self.poll().await?;
-        if self.has_lasting_fault() || view.redis().count() < self.expected_pods(false) {
+        let are_sentinels = false;
+        if self.has_lasting_fault() || view.redis().count() < self.expected_pods(are_sentinels) {
             return Ok(None);
         }
         let Ok(info) = self.ask_all(&["INFO", "commandstats"]).await? else { return Ok(None) };

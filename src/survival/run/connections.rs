@@ -2,6 +2,10 @@
 //!
 //! No application is started. A test client uses the address and the login of each connection
 //! instead. Where network policies apply, that client runs in a pod with the application's labels.
+//!
+//! An `AppConnection` is a connection that the manifests give an application. Its `Dial` holds the
+//! parameters with which the test client repeats it, and its `fault` is a failure that the
+//! manifests alone predict. Each attempt is added to the observation, which is the run's record.
 
 use super::SurvivalRun;
 use crate::{
@@ -21,7 +25,8 @@ use crate::{
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// A network policy drops packets, so a connection that is not open in this time is blocked.
+/// The timeouts of one attempt. A network policy drops packets, so a connection that is not open in
+/// time counts as blocked.
 const LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 3000 };
 /// How long a result may still change. A hook may still be creating users, and a network plugin may
 /// not know a new pod yet.
@@ -36,7 +41,9 @@ const SERVICE_SAMPLES: usize = 20;
 const ERRORS_AFTER_LOGIN: [&str; 8] =
     ["NOPERM", "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "OOM", "MISCONF", "NOREPLICAS"];
 
-/// Identifies the client pods that network policies treat alike. See [`Dial::pod`].
+/// Identifies the client pods that network policies treat alike: their namespace, and which
+/// selectors of the policies match their labels. A `Dial` has one only if policies decide whether
+/// it works.
 type PolicyClass = (String, Vec<bool>);
 
 /// A pod with an application's labels, and the test client that runs in it.
@@ -123,7 +130,7 @@ impl SurvivalRun {
     ) -> Result {
         let selected = self.select_connections(connections, is_selected).await?;
 
-        // A Job may create the user.
+        // A Job may create the ACL user of a connection, so wait for all Jobs first.
         if selected.iter().any(|selected| logs_in_as_named_user(&selected.plan)) {
             self.await_jobs(|_| true).await?;
         }
@@ -191,11 +198,11 @@ impl SurvivalRun {
             return Ok(DialPlan::Impossible(reason));
         }
 
-        let own_login = self.deployment.endpoint(&self.master())?;
-        let mut login = with_login(own_login, &dial.login).database(dial.database);
+        let test_endpoint = self.deployment.endpoint(&self.master())?;
+        let mut redis_endpoint = with_login(test_endpoint, &dial.login).database(dial.database);
         if !dial.tls {
-            login.tls = None;
-        } else if login.tls.is_none() {
+            redis_endpoint.tls = None;
+        } else if redis_endpoint.tls.is_none() {
             return Ok(DialPlan::Impossible(
                 "it uses TLS, and the test client has no certificate for this Redis",
             ));
@@ -207,15 +214,17 @@ impl SurvivalRun {
             };
             let sentinel = with_login(self.deployment.endpoint(sentinel)?, sentinel_login);
             let master_name = master.as_ref().unwrap_or(&monitor.name);
-            let endpoint = login.via_sentinels(master_name, &sentinel, dial.hosts.clone());
+            let endpoint = redis_endpoint.via_sentinels(master_name, &sentinel, dial.hosts.clone());
             return Ok(DialPlan::Try { dial, endpoints: vec![endpoint] });
         }
 
         if dial.via == Via::Proxy {
-            // Some proxies close the connection at `INFO`. An empty name disables the command.
-            login.renamed.insert("INFO".into(), "".into());
+            // Some proxies close the connection at `INFO`. Renaming the command to an empty name
+            // keeps the test client from sending it.
+            redis_endpoint.renamed.insert("INFO".into(), "".into());
         }
-        let endpoints = dial.hosts.iter().map(|(host, port)| login.at(host, *port)).collect();
+        let endpoints =
+            dial.hosts.iter().map(|(host, port)| redis_endpoint.at(host, *port)).collect();
         Ok(DialPlan::Try { dial, endpoints })
     }
 
@@ -354,7 +363,7 @@ impl SurvivalRun {
         began_ms: u64,
     ) -> Result<DialOutcome> {
         // The failure that the manifests predict even without an event.
-        let predicted = connection
+        let predicted_fault = connection
             .fault
             .as_ref()
             .map(|fault| fault.kind)
@@ -362,15 +371,15 @@ impl SurvivalRun {
 
         let outcome = wait::poll(RETRY_INTERVAL, async || {
             let outcome = self.try_endpoints(client, dial, endpoints).await?;
-            let until = began_ms + self.retry_window_ms(outcome.reach, predicted, dial);
-            if self.deployment.now_ms() >= until {
+            let until_ms = began_ms + self.retry_window_ms(outcome.reach, predicted_fault, dial);
+            if self.deployment.now_ms() >= until_ms {
                 return Result::Ok(Poll::Ready(outcome));
             }
-            Ok(self.awaiting(format!("{} to connect", connection.describe_clients()), until))
+            Ok(self.awaiting(format!("{} to connect", connection.describe_clients()), until_ms))
         })
         .await?;
 
-        match self.inconclusive_reason(outcome.reach, predicted, dial) {
+        match self.inconclusive_reason(outcome.reach, predicted_fault, dial) {
             Some(reason) => Ok(DialOutcome::not_tried(reason)),
             None => Ok(outcome),
         }
@@ -380,16 +389,17 @@ impl SurvivalRun {
     /// retried.
     fn retry_window_ms(
         &self,
-        reach: ConnectionOutcome,
-        predicted: Option<ConnectionFaultKind>,
+        result: ConnectionOutcome,
+        predicted_fault: Option<ConnectionFaultKind>,
         dial: &Dial,
     ) -> u64 {
-        match reach {
-            ConnectionOutcome::Works if predicted == Some(ConnectionFaultKind::Blocked) => {
+        match result {
+            // The network plugin may not enforce the policy for the new pod yet.
+            ConnectionOutcome::Works if predicted_fault == Some(ConnectionFaultKind::Blocked) => {
                 SETTLING_MS
             }
             ConnectionOutcome::Works | ConnectionOutcome::NeedlessPassword => 0,
-            _ if predicted.is_some() => 0,
+            _ if predicted_fault.is_some() => 0,
             ConnectionOutcome::LoginRefused => SETTLING_MS,
             ConnectionOutcome::ReadOnly if dial.via != Via::Proxy => SETTLING_MS,
             _ => self.timeouts.slack + self.timeouts.probes,
@@ -399,21 +409,21 @@ impl SurvivalRun {
     /// Returns a reason if the failure may be due to the test, and not to the manifests.
     fn inconclusive_reason(
         &self,
-        reach: ConnectionOutcome,
-        predicted: Option<ConnectionFaultKind>,
+        result: ConnectionOutcome,
+        predicted_fault: Option<ConnectionFaultKind>,
         dial: &Dial,
     ) -> Option<&'static str> {
         let lacks_job = self.plan.set.of_kind("Job").any(|job| !self.plan.can_run(job));
-        match reach {
+        match result {
             ConnectionOutcome::LoginRefused | ConnectionOutcome::NeedlessPassword
                 if dial.login == ClientLogin::Ours =>
             {
                 Some("the login of the test does not work there")
             }
-            ConnectionOutcome::LoginRefused if lacks_job && predicted.is_none() => {
+            ConnectionOutcome::LoginRefused if lacks_job && predicted_fault.is_none() => {
                 Some("a Job that may create its user cannot run here")
             }
-            ConnectionOutcome::Unresolved if dial.pod.is_some() && predicted.is_none() => {
+            ConnectionOutcome::Unresolved if dial.pod.is_some() && predicted_fault.is_none() => {
                 Some("its policies do not let it reach the DNS server of this target")
             }
             _ => None,
@@ -429,7 +439,8 @@ impl SurvivalRun {
         endpoints: &[Endpoint],
     ) -> Result<DialOutcome> {
         let prefix = self.deployment.server(&self.master())?.access.key_prefix();
-        let key = format!("{prefix}{NOBODYS}");
+        // `NOBODYS` is the name of a key that never exists.
+        let missing_key = format!("{prefix}{NOBODYS}");
 
         let writes_to_one_service = dial.writes && dial.via == Via::Service && endpoints.len() == 1;
         let may_reach_replica = writes_to_one_service && self.view().replicas().next().is_some();
@@ -437,7 +448,7 @@ impl SurvivalRun {
 
         let mut first_failure = None;
         for endpoint in endpoints {
-            let outcome = sample_endpoint(client, endpoint, &key, samples).await?;
+            let outcome = sample_endpoint(client, endpoint, &missing_key, samples).await?;
             let is_reader_at_replica = outcome.reach == ConnectionOutcome::ReadOnly && !dial.writes;
             if outcome.reach == ConnectionOutcome::Works || is_reader_at_replica {
                 return Ok(DialOutcome::new(ConnectionOutcome::Works));

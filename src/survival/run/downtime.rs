@@ -1,6 +1,10 @@
-//! Two faults that are hard on clients: Redis is down for a while, or restarts without its data.
+//! Injects two faults that are hard on clients: Redis is down for a while, or restarts without its
+//! data.
+//!
+//! A member is one running Redis or Sentinel container. `SurvivalError::Untested` means that this
+//! deployment cannot be tested with the fault.
 
-use super::{RedisFaultKind, SurvivalRun};
+use super::{NO_STEADY_TIME, RedisFaultKind, SurvivalRun};
 use crate::{
     manifest::ObjectKey,
     survival::{
@@ -22,11 +26,12 @@ const RETENTION_POLICY: &str = "persistentVolumeClaimRetentionPolicy";
 const REMOVE_SCRIPT: &str = r#"cd "$0" && rm -rf "./$1" "./$2" "./$3""#;
 
 impl SurvivalRun {
-    /// Removes all Redis and Sentinel pods, and brings them back after `time`. A Service without
-    /// pods refuses connections.
-    pub(crate) async fn stop_for(&self, time: Duration) -> Result {
+    /// Removes all Redis and Sentinel pods, and brings them back after `duration`. Meanwhile their
+    /// Service has no pods, and refuses connections.
+    pub(crate) async fn stop_for(&self, duration: Duration) -> Result {
         let workloads: BTreeSet<&ObjectKey> =
             self.deployment.servers.iter().map(|server| &server.role.id.workload).collect();
+        // A DaemonSet has no replica count, and an operator would undo the change.
         let unscalable = workloads
             .iter()
             .find(|key| key.kind == "DaemonSet" || self.plan.operator_resource().is_some());
@@ -38,7 +43,7 @@ impl SurvivalRun {
 
         let target = self.target();
         let members = self.view().members;
-        self.begin_fault(&members, &format!("is stopped for {} s", time.as_secs_f64()));
+        self.begin_fault(&members, &format!("is stopped for {} s", duration.as_secs_f64()));
         let mut original_specs = Vec::new();
         for key in controllers {
             let original_spec = scale_to_zero(target, key).await?;
@@ -51,8 +56,9 @@ impl SurvivalRun {
         let deletions = pods_by_uid.values().map(|pod| delete_if_present(target, &pod.json));
         self.during(try_join_all(deletions)).await?;
 
-        self.poll_for(time).await?;
+        self.poll_for(duration).await?;
 
+        // Bring the pods back.
         for (key, original_spec) in original_specs {
             target.patch(key, &json!({ "spec": original_spec })).await?;
         }
@@ -68,12 +74,13 @@ impl SurvivalRun {
     /// Deletes the data files of every Redis and kills them all. A key that is written first and
     /// missing afterwards proves that the data is gone.
     pub(crate) async fn restart_empty(&self) -> Result {
+        // An existing cluster lacks this capability, and no data file may be deleted there.
         self.target().capability(Capability::StorageClasses).await.map_err(explain_refusal)?;
 
         let client = &self.deployment.client;
-        let marker = format!("{}before-restart", self.shards.borrow()[0].prefix);
+        let marker_key = format!("{}before-restart", self.shards.borrow()[0].prefix);
         let endpoint = self.deployment.endpoint(&self.master())?;
-        client.command(&endpoint, &["SET", &marker, "1"]).await?;
+        client.command(&endpoint, &["SET", &marker_key, "1"]).await?;
 
         let members: Vec<Member> = self.view().redis().map(|(member, _)| member.clone()).collect();
         self.delete_data_files(&members).await?;
@@ -82,13 +89,13 @@ impl SurvivalRun {
         }
 
         self.inject_fault(RedisFaultKind::Kill, &members).await?;
-        let recovered = self.recover(0).await?;
+        let recovered = self.recover(NO_STEADY_TIME).await?;
         if !recovered {
             return Ok(());
         }
 
         let endpoint = self.deployment.endpoint(&self.master())?;
-        let reply = client.command(&endpoint, &["GET", &marker]).await?;
+        let reply = client.command(&endpoint, &["GET", &marker_key]).await?;
         if reply.text().is_some() {
             return Err(SurvivalError::Untested(
                 "Redis kept its data, although its files were deleted".into(),
@@ -122,7 +129,7 @@ async fn scale_to_zero(target: &dyn Target, workload: &ObjectKey) -> Result<Valu
     let mut stopped = json!({ "replicas": 0 });
     let mut original = json!({ "replicas": live["spec"]["replicas"] });
 
-    // A real outage deletes no claim.
+    // A real outage deletes no claim, so scaling down must not do that either.
     if live["spec"][RETENTION_POLICY]["whenScaled"] == "Delete" {
         stopped[RETENTION_POLICY] = json!({ "whenScaled": "Retain" });
         original[RETENTION_POLICY] = json!({ "whenScaled": "Delete" });

@@ -1,4 +1,5 @@
-//! Finds written keys that have a time to live, although the run's clients set none.
+//! Finds keys that the test clients have written and that have a time to live, although those
+//! clients set none. It checks a sample of the keys on the master of each shard.
 
 use super::SurvivalRun;
 use crate::survival::{

@@ -1,5 +1,10 @@
 //! The parts that all events share: choosing victims, recording a fault, and waiting for the
 //! deployment to react.
+//!
+//! An event is a kind of failure, such as `pod-deleted`, and consists of one or more injected
+//! faults. A `Member` is one running Redis or Sentinel container, and a `HealthView` is the state
+//! of all members at one poll. The observation is the run's record. In the record of a fault,
+//! `waits` means that Redis was down until the run restored the node or the pod.
 
 use super::SurvivalRun;
 use crate::{
@@ -20,7 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a Sentinel in TILT mode may postpone an election. The mode lasts 30 s after each stall.
 const TILT_MS: u64 = 90_000;
-/// How long Sentinels that lack the votes get to log their attempt.
+/// How long to wait beyond the failure timeout if the Sentinels lack the votes for an election.
+/// This lets them log their attempt.
 const LAST_VOTE_MS: u64 = 3000;
 /// How long to wait beyond the failure timeout if no replica can be promoted.
 const NO_ELECTION_MS: u64 = 1000;
@@ -32,6 +38,7 @@ impl SurvivalRun {
 
     /// Whether Sentinels or cluster nodes watch the master, and were healthy before the event.
     pub(in crate::survival) fn can_fail_over(&self) -> bool {
+        // The failure timeout is 0 if nothing replaces a master.
         self.timeouts.detection > 0 && self.observation.borrow().before.problems.is_empty()
     }
 
@@ -44,7 +51,7 @@ impl SurvivalRun {
     /// master of a Cluster. If the workload has only replicas, returns one replica.
     pub(crate) fn victims(&self) -> Vec<Member> {
         let view = self.view();
-        let is_tested = |member: &Member| self.deployment.servers[0].runs(member);
+        let is_tested = |member: &Member| self.server_under_test().runs(member);
 
         let mut victims: Vec<Member> =
             self.shards.borrow().iter().map(|shard| shard.master.clone()).collect();
@@ -94,6 +101,7 @@ impl SurvivalRun {
     pub(in crate::survival) async fn kill(&self, members: &[Member]) -> Result {
         let containers: BTreeSet<_> =
             members.iter().map(|member| self.deployment.container(member)).collect();
+        // Have the Compose containers start again, as `docker compose up` would.
         self.order_restarts(members).await?;
 
         let kills = containers
@@ -105,7 +113,11 @@ impl SurvivalRun {
     }
 
     /// Deletes the pods of all these members at once, and waits until they are gone.
-    pub(in crate::survival) async fn delete(&self, members: &[Member], how: Deletion) -> Result {
+    pub(in crate::survival) async fn delete(
+        &self,
+        members: &[Member],
+        deletion: Deletion,
+    ) -> Result {
         let target = self.target();
         let pods_by_uid: BTreeMap<_, _> =
             members.iter().map(|member| (&member.uid, self.deployment.pod(member))).collect();
@@ -114,7 +126,7 @@ impl SurvivalRun {
             workloads.insert(&self.deployment.server(member)?.role.id.workload);
         }
 
-        let is_graceful = how == Deletion::InOrder;
+        let is_graceful = deletion == Deletion::InOrder;
         let are_compose_services = workloads
             .iter()
             .all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose));
@@ -128,7 +140,7 @@ impl SurvivalRun {
             self.during(try_join_all(removals)).await?;
         } else {
             let deletions =
-                pods_by_uid.values().map(|pod| fault::delete_pod(target, &pod.json, how));
+                pods_by_uid.values().map(|pod| fault::delete_pod(target, &pod.json, deletion));
             self.during(try_join_all(deletions)).await?;
         }
 
@@ -139,8 +151,8 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Waits while the old master is down, until a replica takes over or none can any more. Returns
-    /// whether one did.
+    /// Waits while the old master is down, until a replica takes over or no replica can do so any
+    /// more. Returns whether one took over.
     pub(in crate::survival) async fn await_election(&self, old_master: &Member) -> Result<bool> {
         let began_ms = self.deployment.now_ms();
         let election = self.watch_election(old_master, began_ms).await?;
@@ -204,8 +216,8 @@ impl SurvivalRun {
         observation.views.iter().rfind(|view| view.at_ms <= fault_ms).cloned().unwrap_or_default()
     }
 
-    /// Waits after an election until clients write to the new master. If they do not, they depend
-    /// on the old master's return.
+    /// Waits after an election until clients write to the new master. If they do not, it records
+    /// that they depend on the old master's return.
     pub(in crate::survival) async fn await_clients(&self) -> Result {
         let began_ms = self.deployment.now_ms();
         let switch_ms = self
@@ -223,7 +235,8 @@ impl SurvivalRun {
         let problem = watching.await?;
 
         self.update_fault(|fault| {
-            // The rules need the labels as they are at the end of the wait.
+            // The rules that explain a failure need the pods' labels as they are at the end of the
+            // wait.
             if problem.is_some()
                 && let Some(election) = &mut fault.election
             {
@@ -235,8 +248,8 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Waits while a node is down, until its pods run elsewhere or cannot. If the master cannot,
-    /// waits for an election.
+    /// Waits while a node is down, until its pods run on other nodes or turn out to be unable to.
+    /// If the master's pod cannot move, waits for an election.
     pub(in crate::survival) async fn await_rescheduling(&self) -> Result {
         let fault = self.update_fault(|fault| fault.clone());
         let before = self.observation.borrow().view_before(&fault).cloned().unwrap_or_default();
@@ -261,7 +274,7 @@ impl SurvivalRun {
     /// Waits until the Redis under test has as many scheduled pods as before the fault, not
     /// counting the pods that the fault hit. Returns whether it has.
     async fn await_other_nodes(&self, fault: &InjectedFault, before: &HealthView) -> Result<bool> {
-        let server = &self.deployment.servers[0];
+        let server = self.server_under_test();
         let old_members: Vec<&Member> =
             before.members.iter().filter(|member| server.runs(member)).collect();
         let hit_uids: Vec<&String> = old_members
@@ -340,10 +353,11 @@ fn has_restarted_as_master(old_master: &Member, view: &HealthView) -> bool {
 /// Whether every Sentinel sees the master as down, and needs more votes than there are Sentinels
 /// left.
 fn sentinels_lack_votes(old_master: &Member, before: &HealthView, view: &HealthView) -> bool {
-    let old_pod_votes = view.sentinels().any(|(member, _)| member.uid == old_master.uid);
+    let sentinel_in_old_pod_answers =
+        view.sentinels().any(|(member, _)| member.uid == old_master.uid);
     let voters = before
         .sentinels()
-        .filter(|(member, _)| member.uid != old_master.uid || old_pod_votes)
+        .filter(|(member, _)| member.uid != old_master.uid || sentinel_in_old_pod_answers)
         .count() as u64;
 
     view.monitors().next().is_some()

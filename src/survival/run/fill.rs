@@ -1,8 +1,10 @@
-//! Fills the first master with data and makes it save. Nothing is added while Redis saves, so the
-//! result does not depend on the speed of this machine.
+//! Fills the first master with data and makes it save, for the events that take Redis to a limit,
+//! such as `memory-full`. Nothing is added while Redis saves, so the result does not depend on the
+//! speed of this machine.
 //!
 //! Keys are written in numbered batches of [`KEYS_PER_BATCH`] keys. The run remembers only how many
-//! batches Redis holds.
+//! batches Redis holds. A `Load` is a command that the test client sends once for each batch number
+//! in a range, and a tally counts the answers.
 
 use super::{SurvivalRun, info::InfoReply};
 use crate::survival::{
@@ -23,13 +25,14 @@ const MIN_STEPS: u64 = 32;
 const MAX_STEP_BYTES: u64 = 16 << 20;
 /// Buffers of the append-only file and of replicas must be below this before more is written.
 const MAX_BUFFERED_BYTES: u64 = 4 << 20;
-/// The share of the batches that is deleted from a full Redis, and their minimum number.
+/// The percentage of the batches that is deleted from a full Redis.
 const FREED_PERCENT: u64 = 2;
+/// At least this many batches are deleted from a full Redis.
 const MIN_FREED_BATCHES: u64 = 24;
-/// A snapshot takes about 2 µs of CPU time per key, so 1,000 writes per second are one write for
-/// this many keys.
+/// During a save, at most one key is overwritten for this many keys in Redis. A snapshot takes
+/// about 2 µs of CPU time per key, so this stands for 1,000 writes per second.
 const KEYS_PER_OVERWRITE: u64 = 500;
-/// The pages of an empty Redis, which do not grow with the data.
+/// The resident memory of an empty Redis, in bytes. This part does not grow with the data.
 const EMPTY_RSS: u64 = 8 << 20;
 
 /// Why filling ended.
@@ -41,7 +44,7 @@ pub(in crate::survival) enum FillOutcome {
     Evicting,
     /// Redis answered a write with this error.
     Refused(String),
-    /// The process ended.
+    /// The Redis process ended.
     Ended,
 }
 
@@ -156,28 +159,31 @@ impl SurvivalRun {
         self.measure(|capacity| {
             capacity.data_bytes = capacity.data_bytes.max(info.data_bytes());
             capacity.peak_memory_bytes = if capacity.predicted_for_bytes.is_some() {
-                // A prediction from a larger sample replaces an earlier one.
+                // The data is only a sample, so scale the memory up to the full size. A prediction
+                // from a larger sample replaces an earlier one.
                 Some(capacity.at_full_size(used_bytes.saturating_sub(EMPTY_RSS)))
             } else {
-                // Redis also counts its program's pages, which the kernel drops before it kills.
+                // Cap the peak at the limit. Redis also counts the pages of its program, which the
+                // kernel drops before it kills a process.
                 let limit_bytes = capacity.memory_limit_bytes.unwrap_or(u64::MAX);
                 capacity.peak_memory_bytes.max(Some(used_bytes.min(limit_bytes)))
             };
         });
     }
 
-    /// Writes until the data takes `bytes`, or until Redis takes no more.
+    /// Writes until the data takes `target_bytes`, or until Redis accepts no more.
     pub(in crate::survival) async fn fill(
         &self,
         master: &Member,
-        bytes: u64,
+        target_bytes: u64,
     ) -> Result<FillOutcome> {
         let endpoint = self.deployment.endpoint(master)?;
-        let step_bytes = (bytes / MIN_STEPS).min(MAX_STEP_BYTES);
+        let step_bytes = (target_bytes / MIN_STEPS).min(MAX_STEP_BYTES);
         let mut evicted_at_start: Option<u64> = None;
         let mut oom_reply: Option<String> = None;
 
-        let filling = self.while_it_runs(master, "Redis to fill", async |current, info| {
+        // The closure runs at each poll. It returns `None` to go on, and `Some` with the outcome.
+        let filling = self.while_it_runs(master, "Redis to fill", async |polled_master, info| {
             self.record_memory(info, 0);
 
             let evicted = info.number("evicted_keys");
@@ -187,14 +193,14 @@ impl SurvivalRun {
             if let Some(reply) = oom_reply.take() {
                 return Ok(Some(FillOutcome::Refused(reply)));
             }
-            if info.data_bytes() >= bytes {
+            if info.data_bytes() >= target_bytes {
                 return Ok(Some(FillOutcome::Done));
             }
-            if self.must_pause_filling(current, info) {
+            if self.must_pause_filling(polled_master, info) {
                 return Ok(None);
             }
 
-            let next_bytes = step_bytes.min(bytes - info.data_bytes());
+            let next_bytes = step_bytes.min(target_bytes - info.data_bytes());
             match self.write_batches(&endpoint, next_bytes).await? {
                 Some(reply) if is_unavailable(&reply) => {
                     Err(SurvivalError::Untested(format!("Redis cannot be filled: {reply}")))
@@ -229,8 +235,9 @@ impl SurvivalRun {
     async fn write_batches(&self, endpoint: &Endpoint, bytes: u64) -> Result<Option<String>> {
         let first = self.batches.get();
         let batches = first..first + bytes.div_ceil(BATCH_BYTES);
+        let only_count = false;
         let tally =
-            self.deployment.client.fill(endpoint, &self.fill_prefix(), batches, false).await?;
+            self.deployment.client.fill(endpoint, &self.fill_prefix(), batches, only_count).await?;
         self.set_batches(first + tally.acknowledged / KEYS_PER_BATCH);
 
         // A broken connection has no error code. The next poll shows why it broke.
@@ -269,7 +276,7 @@ impl SurvivalRun {
     pub(in crate::survival) async fn save(
         &self,
         master: &Member,
-        save: SaveKind,
+        kind: SaveKind,
         overwrites: bool,
     ) -> Result<Option<SaveResult>> {
         let endpoint = self.deployment.endpoint(master)?;
@@ -278,8 +285,9 @@ impl SurvivalRun {
 
         self.while_it_runs(master, "Redis to save", async |_, info| {
             let children_cpu_ms = info.cpu_ms("_children");
+            // The first polls start the save. The later ones wait for its end.
             let Some(start) = started else {
-                match self.request_save(&endpoint, save).await? {
+                match self.request_save(&endpoint, kind).await? {
                     SaveReply::Started => {
                         let at_ms = self.deployment.now_ms();
                         started = Some(SaveStart { at_ms, children_cpu_ms });
@@ -293,9 +301,9 @@ impl SurvivalRun {
             };
 
             if !info.is_saving() {
-                self.record_memory(info, info.number(save.copied_bytes_field()));
+                self.record_memory(info, info.number(kind.copied_bytes_field()));
                 return Ok(Some(SaveResult {
-                    succeeded: info.has_value(save.status_field(), "ok"),
+                    succeeded: info.has_value(kind.status_field(), "ok"),
                     cpu_ms: children_cpu_ms.saturating_sub(start.children_cpu_ms),
                 }));
             }
@@ -303,10 +311,10 @@ impl SurvivalRun {
 
             // One write is due each millisecond, up to the limit for a data set of this size.
             let elapsed_ms = self.deployment.now_ms() - start.at_ms;
-            let due = elapsed_ms.min(self.filled_keys() / KEYS_PER_OVERWRITE);
-            if overwrites && due > overwritten {
-                self.overwrite_batches(&endpoint, overwritten..due).await?;
-                overwritten = due;
+            let due_writes = elapsed_ms.min(self.filled_keys() / KEYS_PER_OVERWRITE);
+            if overwrites && due_writes > overwritten {
+                self.overwrite_batches(&endpoint, overwritten..due_writes).await?;
+                overwritten = due_writes;
                 self.measure(|capacity| capacity.writes_during_save = Some(overwritten));
             }
             Ok(None)
@@ -314,8 +322,8 @@ impl SurvivalRun {
         .await
     }
 
-    async fn request_save(&self, endpoint: &Endpoint, save: SaveKind) -> Result<SaveReply> {
-        let command = save.command();
+    async fn request_save(&self, endpoint: &Endpoint, kind: SaveKind) -> Result<SaveReply> {
+        let command = kind.command();
         let answer = self.deployment.client.command(endpoint, &[command]).await?.answer;
         match answer {
             Answer::Value(_) => Ok(SaveReply::Started),
@@ -329,7 +337,8 @@ impl SurvivalRun {
         }
     }
 
-    /// Overwrites one key of each batch. Neighbouring keys share their memory pages.
+    /// Overwrites one key of each batch. That spreads the writes over the memory, because
+    /// neighbouring keys share their memory pages.
     async fn overwrite_batches(&self, endpoint: &Endpoint, batches: Range<u64>) -> Result {
         let first_key = self.fill_key_template(0);
         let load = Load {

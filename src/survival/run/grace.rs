@@ -1,7 +1,8 @@
-//! Notices pods that use up their whole termination grace period, whatever deleted them.
+//! Notices pods that use up their whole termination grace period, whatever deleted them. Such a pod
+//! is called overdue, and is added to the record of the latest fault.
 //!
 //! The exit codes of a pod disappear with the pod, so this is decided from the times of the polls
-//! that saw it.
+//! that saw it. Each field that ends in `_ms` holds the time of such a poll.
 
 use super::SurvivalRun;
 use crate::{
@@ -11,7 +12,8 @@ use crate::{
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
 
-/// The kubelet gives every container at least this long, and may report its end this much later.
+/// The kubelet gives every container at least this long to exit, and may report the exit this much
+/// later.
 const MIN_GRACE: Duration = Duration::from_secs(2);
 
 /// The pods of the last poll, by UID.
@@ -58,13 +60,18 @@ impl PodSighting {
         Duration::from_millis(until_ms.saturating_sub(since_ms))
     }
 
-    /// Returns the pod and name of each container that was seen to run until the end of the grace
-    /// period. `None` if the pod ended in time, or if only a gap between polls suggests otherwise.
+    /// Returns the pod name and container name of each container that was seen to run until the end
+    /// of the grace period. Returns `None` if the pod ended in time, or if only a gap between polls
+    /// suggests otherwise.
+    ///
+    /// `fault_ms` is when the fault began, and `gone_ms` is when the pod was found to be gone.
     fn overdue(self, fault_ms: u64, gone_ms: u64) -> Option<Vec<(String, String)>> {
         let earliest_deletion_ms = self.serving_ms.max(fault_ms);
-        let longest_possible = Duration::from_millis(gone_ms.saturating_sub(earliest_deletion_ms));
-        let observed = self.terminating_for(self.last_seen_ms);
-        if longest_possible < self.grace || observed + MIN_GRACE < self.grace / 2 {
+        let longest_possible_termination =
+            Duration::from_millis(gone_ms.saturating_sub(earliest_deletion_ms));
+        let seen_terminating_for = self.terminating_for(self.last_seen_ms);
+        let has_ended_in_time = longest_possible_termination < self.grace;
+        if has_ended_in_time || seen_terminating_for + MIN_GRACE < self.grace / 2 {
             return None;
         }
 

@@ -4,6 +4,10 @@
 //! The manifests often do not show which replica or Sentinel belongs to which master. A run
 //! therefore starts with every candidate ([`peers`]), and drops the unrelated ones once the pods
 //! are up.
+//!
+//! A server is a Redis or Sentinel container of the manifests, and a member is one running instance
+//! of a server. A `HealthView` is the state of all members at one poll. The first server of a
+//! deployment is the Redis under test.
 
 use super::{SurvivalPlan, SurvivalRun, probes::field_or};
 use crate::{
@@ -25,8 +29,8 @@ const SENTINEL_PORT: u16 = 26379;
 const DEFAULT_GRACE_S: u64 = 30;
 const MAX_GRACE_S: u64 = 86_400;
 
-/// Returns the Redis itself, then each Redis and Sentinel that may belong to it. The `bool` is true
-/// for a Sentinel.
+/// Returns the Redis itself, then each Redis and Sentinel that may belong to it, as pairs
+/// `(server, is_sentinel)`.
 pub(crate) fn peers<'r>(
     roles: &'r Roles,
     redis: &'r roles::Redis,
@@ -40,8 +44,8 @@ pub(crate) fn peers<'r>(
         }
     }
 
-    // A Cluster needs no Sentinels, so those that do not name it belong to another Redis if there
-    // is one.
+    // A Cluster needs no Sentinels. So Sentinels that do not name it as their master belong to
+    // another Redis, if there is one that is no Cluster.
     let mut nearby = roles.redis.iter().filter(|other| reaches_namespace(&other.server, namespace));
     let takes_any_sentinel = !redis.is_cluster() || nearby.all(roles::Redis::is_cluster);
     for sentinel in &roles.sentinels {
@@ -52,6 +56,7 @@ pub(crate) fn peers<'r>(
         }
     }
 
+    // Drop the servers without pods, and those in an unrelated namespace.
     candidates.retain(|(server, _)| {
         server.replicas != Some(0)
             && (reaches_namespace(server, namespace) || redis.server.names_as_master(server))
@@ -60,6 +65,8 @@ pub(crate) fn peers<'r>(
     candidates
 }
 
+/// Whether the Redis may take part in replication. It may if a part of its start command is hidden,
+/// for example in its image.
 fn may_replicate(redis: &roles::Redis) -> bool {
     redis.replicates || redis.hidden_start.is_some() || redis.is_cluster()
 }
@@ -170,6 +177,7 @@ impl SurvivalPlan {
 /// Returns the longest times that the pod templates of the peers allow.
 pub(super) fn timeouts(plan: &SurvivalPlan) -> Timeouts {
     let mut timeouts = Timeouts {
+        // The margin for the target's own delays is a quarter of its time to start a pod.
         slack: plan.start_timeout.as_secs() * 1000 / 4,
         operator: plan.operator_failover_ms(),
         ..Timeouts::default()
@@ -179,7 +187,7 @@ pub(super) fn timeouts(plan: &SurvivalPlan) -> Timeouts {
         let Some(workload) = plan.set.get(&server.id.workload).and_then(Workload::of) else {
             continue;
         };
-        // The API server has refused a template that does not parse.
+        // A template that does not parse can be skipped, because the API server has refused it.
         let Some(Ok(pod)) = workload.object.at(&workload.pod_spec()).map(PodSpec::deserialize)
         else {
             continue;
@@ -254,8 +262,8 @@ impl SurvivalRun {
         self.plan.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.replicates)
     }
 
-    /// Returns the workloads that were to share the result of this run, but have not joined its
-    /// Cluster.
+    /// Returns the workloads that were expected to be in the same Cluster as the Redis under test,
+    /// and so to share its result, but have not joined that Cluster.
     pub(super) fn nodes_outside_cluster(&self) -> Vec<String> {
         if !self.plan.redis.is_cluster() {
             return Vec::new();
@@ -273,7 +281,8 @@ impl SurvivalRun {
     }
 
     /// If the Redis under test has become a replica in its Cluster, tests a master that shares its
-    /// result instead. Events hit the first of the servers.
+    /// result instead. That master becomes the first of the servers, which is the one that events
+    /// hit.
     pub(super) fn prefer_master(&mut self) {
         let view = self.view();
         let servers = &mut self.deployment.servers;
@@ -292,7 +301,8 @@ impl SurvivalRun {
 
     /// Leaves out the peers that turned out to belong to another Redis.
     pub(super) fn drop_unrelated(&mut self) -> Result {
-        // The servers of one resource belong together, also before the operator has linked them.
+        // The servers of one custom resource belong together, also before the operator has linked
+        // them.
         if self.plan.operator_resource().is_some() {
             self.expected.masters = Some(1);
             return Ok(());
@@ -310,6 +320,7 @@ impl SurvivalRun {
             group.push(others.remove(index));
         }
 
+        // `group[0]` is the Redis under test. It cannot be tested if its master is elsewhere.
         if let Some((_, replica)) = view.replicas().find(|(member, _)| group[0].runs(member))
             && !runs_master(&group[0], &view)
             && is_orphan(&group[0], candidates, &view)

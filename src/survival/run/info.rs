@@ -1,5 +1,8 @@
 //! Follows one Redis process through its `INFO`, and records the measurements of the events that
 //! take Redis to a limit, such as `memory-full` and `disk-full`.
+//!
+//! `Capacity` holds those measurements. The data budget (`--data-budget`) limits how much data a
+//! run writes. If the full data set would be larger, the run writes a smaller sample.
 
 use super::SurvivalRun;
 use crate::{
@@ -14,9 +17,10 @@ use crate::{
 };
 use std::time::Duration;
 
-/// Redis answers late while it forks or grows its hash table.
+/// The timeouts for `INFO`. Redis answers late while it forks or grows its hash table.
 const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 5000 };
-/// No step of an event takes longer with a data set within the budget.
+/// The timeout for one step of an event, such as filling or saving. No step takes longer with a
+/// data set within the budget.
 const TIMEOUT_MS: u64 = 600_000;
 
 /// The reply to `INFO`.
@@ -85,6 +89,7 @@ impl SurvivalRun {
     /// Records and returns the memory limits of the first master. Fails on a target where nothing
     /// may be filled.
     pub(in crate::survival) async fn read_limits(&self) -> Result<Capacity> {
+        // Only the error matters here: `room` fails if the nodes are not on this machine.
         self.target().room().await?;
 
         let master = self.master();
@@ -137,8 +142,9 @@ impl SurvivalRun {
     }
 
     /// Polls the process of `member` until `step` has a result. `step` gets the member as the
-    /// latest poll saw it, and its `INFO`. Returns `None`, and records the container's exit, if the
-    /// process ends first.
+    /// latest poll saw it, and its `INFO`. `awaited` describes the wait in messages.
+    ///
+    /// Returns `None`, and records the container's exit, if the process ends first.
     pub(in crate::survival) async fn while_it_runs<T>(
         &self,
         member: &Member,

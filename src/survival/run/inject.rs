@@ -2,7 +2,11 @@
 //! heal by themselves.
 //!
 //! A killed container or a deleted pod comes back without help. A frozen process, a cut link or a
-//! stopped node does not, so the run keeps each as a [`LastingFault`] fault until it is healed.
+//! stopped node does not, so the run keeps each as a [`LastingFault`] until it is healed.
+//!
+//! A victim is a `Member`: one running Redis or Sentinel container. A link is one direction of the
+//! network between two pods. The proof of a cut is a `PING` that gets no answer (`Canary::Lost`)
+//! where it got one before (`Canary::Heard`).
 
 use super::SurvivalRun;
 use crate::{
@@ -20,7 +24,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A Redis within reach answers in milliseconds.
+/// The timeouts for a `PING` that checks a link. A Redis within reach answers in milliseconds.
 const PING: Limits = Limits { connect_ms: 1000, answer_ms: 1000 };
 /// How long the drain of a single pod may be blocked. A disruption budget lets the next pod go once
 /// another one is ready, and a single pod has no other to wait for.
@@ -95,10 +99,14 @@ pub(crate) struct LinkCheck {
 
 /// A fault that lasts until it is healed.
 pub(super) enum LastingFault {
+    /// The processes of this container are paused.
     Frozen(ContainerRef),
+    /// These links lose packets.
     Cut {
         links: Vec<Link>,
+        /// Which packets are lost: all, or a share of them.
         loss: Loss,
+        /// The connection that proved the cut, and that later proves the healing.
         witness: Option<Box<LinkCheck>>,
     },
     /// The node of this name is cordoned.
@@ -114,8 +122,8 @@ pub(super) enum RestartBarrier {
     /// The pods are deleted, and their workload cannot replace them. `None` if an earlier fault has
     /// already suspended the workload.
     Workload(Option<Box<fault::Suspension>>),
-    /// The pods are deleted, and these nodes take no pods. An operator would undo a change of its
-    /// workload.
+    /// The pods are deleted, and these nodes take no pods. This is for a Redis with an operator,
+    /// which would undo a change of its workload.
     Nodes(Vec<String>),
     /// The pods stay frozen, and are replaced when the fault is healed.
     Frozen,
@@ -157,7 +165,7 @@ impl SurvivalRun {
                 if !victims.is_empty() {
                     return Ok(victims);
                 }
-                running.find(|member| self.deployment.servers[0].runs(member))
+                running.find(|member| self.server_under_test().runs(member))
             }
             Victim::Master => {
                 view.masters().map(|(member, _)| member).find(|member| member.uid == master.uid)
@@ -180,8 +188,9 @@ impl SurvivalRun {
         }
     }
 
-    /// Prepares the run for a fault that is not part of an event. `equivalent_event` decides which
-    /// loss the manifests allow; it is `None` for a procedure.
+    /// Prepares the run for a fault that a step injects on its own, and not as a part of an event.
+    /// `equivalent_event` decides which data loss the manifests allow. It is `None` for a procedure
+    /// of a runbook.
     pub(crate) async fn prepare_fault(&self, equivalent_event: Option<Event>) -> Result {
         let view = self.poll().await?;
         let before_event = !self.has_faults();
@@ -198,7 +207,7 @@ impl SurvivalRun {
 
     /// Injects the fault, and returns when it has taken effect.
     pub(crate) async fn inject_fault(&self, kind: RedisFaultKind, victims: &[Member]) -> Result {
-        let first = victims
+        let first_victim = victims
             .first()
             .ok_or_else(|| SurvivalError::Undecided(format!("no pod answers: {}", self.view())))?;
 
@@ -223,22 +232,25 @@ impl SurvivalRun {
                 self.begin_fault(victims, "is frozen");
                 self.freeze_victims(victims).await
             }
-            RedisFaultKind::Stop => Box::pin(self.stop(victims, first)).await,
+            RedisFaultKind::Stop => Box::pin(self.stop(victims, first_victim)).await,
             RedisFaultKind::Isolate => {
-                let Some((peer, links)) = self.links_to_peers(first) else {
-                    return Err(SurvivalError::Untested(format!("{} has no peer", first.pod)));
+                let Some((peer, links)) = self.links_to_peers(first_victim) else {
+                    return Err(SurvivalError::Untested(format!(
+                        "{} has no peer",
+                        first_victim.pod
+                    )));
                 };
                 self.begin_fault(victims, "is isolated");
-                let witness = self.link_check(&peer, first)?;
-                self.cut(victims, links, Loss::Every, Some(witness)).await
+                let link_check = self.link_check(&peer, first_victim)?;
+                self.cut(victims, links, Loss::Every, Some(link_check)).await
             }
-            RedisFaultKind::Disconnect => self.disconnect(first).await,
+            RedisFaultKind::Disconnect => self.disconnect(first_victim).await,
             RedisFaultKind::DrainNode => {
                 let is_single = self.view().members.len() == 1;
-                let limit = if is_single { SINGLE_POD_DRAIN } else { fault::DRAIN_TIMEOUT };
-                self.drain(first, limit).await
+                let timeout = if is_single { SINGLE_POD_DRAIN } else { fault::DRAIN_TIMEOUT };
+                self.drain(first_victim, timeout).await
             }
-            RedisFaultKind::LoseNode => self.stop_node(first, "is lost").await,
+            RedisFaultKind::LoseNode => self.stop_node(first_victim, "is lost").await,
         }
     }
 
@@ -256,6 +268,7 @@ impl SurvivalRun {
 
     /// Sends SIGTERM to one victim after the other, and records those that needed SIGKILL.
     async fn terminate(&self, victims: &[Member]) -> Result {
+        // Have the Compose containers start again, as `docker compose up` would.
         self.order_restarts(victims).await?;
 
         for victim in victims {
@@ -347,8 +360,8 @@ impl SurvivalRun {
         })
     }
 
-    /// Makes links lose packets. Without a `witness` connection, the caller must prove that they
-    /// do.
+    /// Makes links lose packets. `witness` is a connection over one of them, which is tried before
+    /// and after as proof. Without one, the caller must prove that the links are cut.
     pub(crate) async fn cut(
         &self,
         victims: &[Member],
@@ -360,10 +373,11 @@ impl SurvivalRun {
 
         match &witness {
             Some(witness) => {
-                // On a cluster the links are cut one node after the other.
+                // On a cluster the links are cut one node after the other. The fault counts from
+                // the time when all are cut.
                 let cutting = fault::cut_off(self.target(), &links, loss, || self.ping(witness));
-                let since = self.during(cutting).await?;
-                self.tracker.borrow_mut().injected = Some(since);
+                let all_cut_at = self.during(cutting).await?;
+                self.tracker.borrow_mut().injected = Some(all_cut_at);
             }
             None => self.during(self.target().cut(&links, loss)).await?,
         }

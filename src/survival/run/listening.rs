@@ -2,6 +2,10 @@
 //!
 //! A workload listens if one of its connections waits for a job or has a subscription. This file
 //! samples `CLIENT LIST`, and assigns each connection to a workload by the address of its pod.
+//!
+//! A watched workload is called a listener or a worker. Its `ListeningWorkload` holds the samples
+//! from `before` the fault and from `after` the recovery of Redis. Their times count from the start
+//! of each of these two phases.
 
 use super::{SurvivalRun, logs};
 use crate::{
@@ -33,7 +37,8 @@ const LISTEN_MS: u64 = 30_000;
 const SLOW_START_MS: u64 = 50_000;
 /// The kubelet's longest back-off.
 const BACK_OFF_MS: u64 = 300_000;
-/// This many restarts after the recovery each give a worker the whole time to listen again.
+/// After the recovery of Redis, a restart of a worker starts its timeout again, up to this many
+/// times.
 const RESTARTS_WITH_FULL_TIME: usize = 2;
 /// Kubernetes' default for `terminationGracePeriodSeconds`.
 const DEFAULT_GRACE_S: u64 = 30;
@@ -53,6 +58,7 @@ enum SamplingPhase {
 pub(super) enum NoAnswer {
     /// An ACL denies the command, or Redis does not know it.
     Refused(String),
+    /// No answer came, or it was another error.
     Silent,
 }
 
@@ -70,6 +76,7 @@ impl ListeningWorkload {
             workload: [object.kind(), object.namespace(), object.name()].map(str::to_owned),
             restart: object.restart(),
             startup_ms: probe_failure_ms(workload, "startupProbe", 0),
+            // After a failed liveness probe, the container still gets its grace period.
             liveness_ms: probe_failure_ms(workload, "livenessProbe", grace_s),
             obstacle,
             ..Self::default()
@@ -78,7 +85,8 @@ impl ListeningWorkload {
 
     /// Returns by when the workload must listen for the first time.
     fn start_deadline(&self) -> u64 {
-        // The time counts from when the pod was last seen unready, within its startup probe's time.
+        // The timeout starts when the pod was last seen running but not ready, and at the latest
+        // when its startup probe would fail.
         let last_unready = self
             .before
             .iter()
@@ -92,6 +100,7 @@ impl ListeningWorkload {
 
     /// Returns by when the workload must listen again, counted from the recovery of Redis.
     fn recovery_deadline(&self, wait_ms: u64) -> u64 {
+        // The times of the first samples that show one more restart than the sample before.
         let restarts_ms: Vec<u64> = self
             .after
             .windows(2)
@@ -131,13 +140,15 @@ impl ListeningWorkload {
         let connections: Vec<&ClientListEntry<'_>> =
             all_connections.iter().filter(|connection| is_from(connection, pods)).collect();
 
-        // Asking for jobs counts only in the databases that the workload used before the fault.
-        let asking = connections.iter().copied().filter(|connection| connection.asks_for_jobs());
+        // A connection that asks for jobs counts only if it is in a database that the workload used
+        // before the fault.
+        let job_connections =
+            connections.iter().copied().filter(|connection| connection.asks_for_jobs());
         if phase == SamplingPhase::BeforeFault {
-            self.databases.extend(asking.clone().map(|connection| connection.database));
+            self.databases.extend(job_connections.clone().map(|connection| connection.database));
         }
-        let (consumers, in_wrong_database): (Vec<&ClientListEntry<'_>>, Vec<_>) =
-            asking.partition(|connection| {
+        let (consumers, in_wrong_database): (Vec<&ClientListEntry<'_>>, Vec<_>) = job_connections
+            .partition(|connection| {
                 self.databases.is_empty() || self.databases.contains(&connection.database)
             });
         if let Some(connection) = in_wrong_database.first() {
@@ -243,7 +254,7 @@ impl SurvivalRun {
         let mut listening = ListeningRecord { workloads, ..ListeningRecord::default() };
         let began_ms = self.deployment.now_ms();
 
-        let waited: Result = wait::poll(SAMPLE_INTERVAL, async || {
+        let result: Result = wait::poll(SAMPLE_INTERVAL, async || {
             listening.other_address = self
                 .sample_listeners(&mut listening.workloads, began_ms, SamplingPhase::BeforeFault)
                 .await?;
@@ -255,7 +266,7 @@ impl SurvivalRun {
             Ok(self.awaiting_last_listener("to listen", began_ms, deadlines))
         })
         .await;
-        waited?;
+        result?;
 
         let stats = self.ask_all(&["INFO", "commandstats"]).await?.unwrap_or_default();
         listening.served_pops =
@@ -272,7 +283,8 @@ impl SurvivalRun {
             listener.after.clear();
         }
 
-        // Only a timeout or a keepalive ends a connection to a lost node.
+        // A worker needs longer after a node is lost, because only a timeout or a keepalive ends
+        // its old connection.
         let is_node_lost = self.observation.borrow().event == Some(Event::NodeLost);
         let wait_ms = if is_node_lost { 2 * LISTEN_MS } else { LISTEN_MS };
         let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
@@ -281,7 +293,7 @@ impl SurvivalRun {
         };
         let errors_at_recovery = self.error_counts().await?;
 
-        let waited: Result = wait::poll(SAMPLE_INTERVAL, async || {
+        let result: Result = wait::poll(SAMPLE_INTERVAL, async || {
             self.sample_listeners(&mut listening.workloads, began_ms, SamplingPhase::AfterFault)
                 .await?;
             let undecided = listening.workloads.iter().filter(|listener| {
@@ -291,7 +303,7 @@ impl SurvivalRun {
             Ok(self.awaiting_last_listener("to listen again", began_ms, deadlines))
         })
         .await;
-        waited?;
+        result?;
 
         listening.errors = application_errors(self.error_counts().await?, &errors_at_recovery);
         self.record_listening(listening).await
@@ -377,6 +389,7 @@ impl SurvivalRun {
         for (member, _) in view.redis().filter(|(member, _)| !self.is_under_lasting_fault(member)) {
             let endpoint = self.deployment.endpoint(member)?;
             let request = self.deployment.client.command_within(&endpoint, command, LIMITS);
+            // `drop` keeps this wait out of the progress display.
             let reply = wait::watched(drop, request).await?;
             match (reply.text(), reply.answer) {
                 (Some(lines), _) => text.push_str(&lines),
@@ -437,12 +450,12 @@ impl SurvivalRun {
 
         let mut lines = Vec::new();
         if status.restarts > 0 {
-            lines.extend(logs::read(self.target(), &container, true).await.lines);
+            lines.extend(logs::read_previous(self.target(), &container).await.lines);
         }
-        lines.extend(logs::read(self.target(), &container, false).await.lines);
+        lines.extend(logs::read_current(self.target(), &container).await.lines);
 
-        // An image may have passwords that no manifest has. The whole log goes to the evidence, so
-        // the redactor must learn them from all its lines.
+        // An image may have passwords that no manifest has. The whole log is kept in the evidence
+        // folder, so the redactor must learn the passwords from all its lines.
         let settings: Vec<&str> = lines
             .iter()
             .flat_map(|line| line.split(' '))

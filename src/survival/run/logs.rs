@@ -1,5 +1,8 @@
 //! Collects container logs and Kubernetes warnings. Logs are streamed during the run, because the
 //! log of a pod disappears when the pod is deleted.
+//!
+//! A `Member` is one running Redis or Sentinel container, and a `HealthView` is the state of all
+//! members at one poll. A log is marked `before_event` if it began before the first injected fault.
 
 use super::SurvivalRun;
 use crate::{
@@ -63,6 +66,18 @@ pub(super) async fn read(
         Err(error) => tracing::debug!(%error, %container, previous, "no log"),
     }
     log
+}
+
+/// Returns the log of the current run of a container.
+pub(super) async fn read_current(target: &dyn Target, container: &ContainerRef) -> ContainerLog {
+    let previous = false;
+    read(target, container, previous).await
+}
+
+/// Returns the log of the run before the container's last restart.
+pub(super) async fn read_previous(target: &dyn Target, container: &ContainerRef) -> ContainerLog {
+    let previous = true;
+    read(target, container, previous).await
 }
 
 /// Identifies one run of a container, from a start until the next restart.
@@ -132,16 +147,17 @@ impl FollowedLogs {
     ) -> Vec<ContainerLog> {
         let mut logs: Vec<ContainerLog> =
             self.followed.borrow().iter().map(|(_, log)| log.borrow().clone()).collect();
+        // Logs are followed from the first client or fault on. Without any, no event has happened.
         let before_event = logs.is_empty();
 
         let target = deployment.target.as_ref();
         for member in view.members.iter().filter(|member| !member.node.is_empty()) {
             let container = deployment.container(member);
             if member.restarts > 0 {
-                let previous = read(target, &container, true).await;
+                let previous = read_previous(target, &container).await;
                 update_or_add(&mut logs, ContainerLog { before_event, ..previous });
             }
-            let current = read(target, &container, false).await;
+            let current = read_current(target, &container).await;
             update_or_add(&mut logs, ContainerLog { before_event, ..current });
         }
 
@@ -167,7 +183,8 @@ fn update_or_add(logs: &mut Vec<ContainerLog>, log: ContainerLog) {
 /// Whether `newer` is from the same container as `known` and begins with the same lines.
 fn is_same_run(known: &ContainerLog, newer: &ContainerLog) -> bool {
     let is_same_container = known.pod == newer.pod && known.container == newer.container;
-    // A start script may print the same first lines each time; Redis' own lines have time stamps.
+    // Compare the whole head. A start script may print the same first lines each time, and only
+    // Redis' own lines have time stamps.
     let head = &known.lines[..known.lines.len().min(HEAD_LINES)];
     is_same_container && !head.is_empty() && newer.lines.starts_with(head)
 }
@@ -190,7 +207,7 @@ async fn read_init_logs(
         }
         let container =
             ContainerRef { container: status.name.to_owned(), ..deployment.container(member) };
-        logs.push(read(deployment.target.as_ref(), &container, false).await);
+        logs.push(read_current(deployment.target.as_ref(), &container).await);
     }
     logs
 }

@@ -1,6 +1,11 @@
 //! Runs one event against a deployment and records an observation: start, write, inject, recover,
 //! read back.
 //!
+//! An event is a kind of failure, such as `pod-deleted`, and consists of one or more injected
+//! faults. The observation is the record from which the verdict is computed later. A member is one
+//! running Redis or Sentinel container, and a view is the state of all members at one poll. A shard
+//! is one master with the data that the run writes to it.
+//!
 //! This file defines [`SurvivalRun`], its stages, and the polling loop that every wait is built on.
 //! The child modules add the methods for each kind of fault and measurement.
 
@@ -45,7 +50,7 @@ use super::{
     Event, Result, SurvivalError,
     check::check,
     deadline::{Timeouts, WaitProgress},
-    deployment::LiveDeployment,
+    deployment::{DeployedServer, LiveDeployment},
     events::EventNeeds,
     observation::{EarlyStart, EventObservation, SettledState},
     result::{Severity, Symptom, SymptomKind},
@@ -87,6 +92,8 @@ const POLLS_PAST_DEADLINE: u32 = 3;
 const POLL_MS_PER_POD: u64 = 20;
 /// Added to the failure timeout, so that a member has time to notice a missing peer.
 const DETECTION_MARGIN_MS: u64 = 1000;
+/// The `steady_ms` of a wait that does not require the roles to stay the same for any time.
+const NO_STEADY_TIME: u64 = 0;
 
 /// A function that injects the faults of one event.
 pub(crate) type FaultInjector = for<'r> fn(&'r SurvivalRun) -> LocalBoxFuture<'r, Result>;
@@ -97,15 +104,19 @@ pub(crate) struct SurvivalPlan {
     pub(crate) set: Arc<ManifestSet>,
     /// The objects that are sent to the API server.
     pub(crate) objects: Vec<Object>,
+    /// Which containers of the manifests are a Redis, a Sentinel, an exporter or a client.
     pub(crate) roles: Arc<Roles>,
+    /// The Redis under test.
     pub(crate) redis: roles::Redis,
+    /// How the applications in the manifests connect to that Redis.
     pub(crate) usage: Arc<RedisUsage>,
+    /// The target's report on how the running objects differ from the manifests.
     pub(crate) applied: Applied,
     pub(crate) config: Config,
     pub(crate) redactor: Redactor,
     /// How long the target may take to start a pod, apart from its probes.
     pub(crate) start_timeout: Duration,
-    /// The path that is tested.
+    /// The path of the manifests that are tested.
     pub(crate) path: PathBuf,
     /// The manifests are one chart or kustomization, so users cannot choose an order to apply them.
     pub(crate) is_applied_at_once: bool,
@@ -131,15 +142,18 @@ pub(crate) struct SurvivalRun {
     pub(crate) plan: SurvivalPlan,
     pub(crate) deployment: LiveDeployment,
     pub(crate) observation: RefCell<EventObservation>,
-    /// The manifests that `upgrade` applies; afterwards those that it rolls back to.
+    /// The manifests that the event `upgrade` applies. After the upgrade, this holds the manifests
+    /// that it rolls back to.
     pub(crate) next: RefCell<Option<SurvivalPlan>>,
     /// The run that continues after an upgrade.
     pub(crate) successor: RefCell<Option<Box<Self>>>,
     pub(super) timeouts: Timeouts,
     /// The time that `LiveDeployment::now_ms` counts from.
     pub(crate) began: SystemTime,
+    /// The shape that the deployment has when it is healthy.
     expected: HealthExpectations,
     shards: RefCell<Vec<LiveShard>>,
+    /// The way by which the clients reach the master. `None` while no client writes.
     route: RefCell<Option<LiveRoute>>,
     /// The data that clients write, if a scenario has started them. If `None`, an event starts its
     /// own clients.
@@ -147,7 +161,10 @@ pub(crate) struct SurvivalRun {
     /// The faults that are not healed, each with its victims.
     lasting_faults: RefCell<Vec<(Vec<Member>, LastingFault)>>,
     pub(crate) tracker: RefCell<tracker::Tracker>,
+    /// The recording of the servers' roles that the client pod makes in the background. It is made
+    /// only for a deployment with Sentinels.
     observing: RefCell<Option<Observing>>,
+    /// The recorded roles, once that recording has been stopped.
     observed: RefCell<Option<traffic::Observation>>,
     /// The result of the last poll.
     latest_view: RefCell<HealthView>,
@@ -160,7 +177,9 @@ pub(crate) struct SurvivalRun {
     /// When the run first saw its Redis Cluster formed.
     cluster_formed_at_ms: Cell<u64>,
     logs: FollowedLogs,
+    /// When polls saw each pod, to find the pods that use up their termination grace period.
     sightings: RefCell<grace::PodSightings>,
+    /// Detects whether this machine stalls during the run.
     heartbeat: Heartbeat,
 }
 
@@ -212,9 +231,9 @@ impl SurvivalRun {
         run.expect_pods().await?;
 
         if progress.limit_ms.is_some() {
-            let readiness = run
-                .settle(&mut progress, 0, |problem| run.blocks_goal(WaitGoal::Ready, problem))
-                .await?;
+            let blocks_readiness =
+                |problem: &HealthProblem| run.blocks_goal(WaitGoal::Ready, problem);
+            let readiness = run.settle(&mut progress, NO_STEADY_TIME, blocks_readiness).await?;
             // Some probes pass only on the master, or only once the cluster is formed.
             let missed_limit = !readiness.problems.is_empty()
                 && !readiness.view.has_only_master_ready()
@@ -227,8 +246,9 @@ impl SurvivalRun {
         }
 
         // Once the pods are up, the servers show which of them belong together.
-        let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_pod_problem()).await?;
-        if run.plan.operator_resource().is_none() && Box::pin(run.form_cluster(&pods)).await? {
+        let is_pod_problem = |problem: &HealthProblem| problem.kind.is_pod_problem();
+        let pods_up = run.settle(&mut progress, NO_STEADY_TIME, is_pod_problem).await?;
+        if run.plan.operator_resource().is_none() && Box::pin(run.form_cluster(&pods_up)).await? {
             progress.advanced_ms = run.deployment.now_ms();
         }
         run.drop_unrelated()?;
@@ -237,14 +257,16 @@ impl SurvivalRun {
         run.expect_pods().await?;
         run.expected.unready_replicas = run.view().has_only_master_ready();
 
+        // Save the time that the Sentinels would need to discover the replicas.
         if run.view().topology() == RedisTopology::Sentinel {
             let is_not_about_discovery =
                 |problem: &HealthProblem| problem.kind != ProblemKind::SentinelWithoutPeers;
-            run.settle(&mut progress, 0, is_not_about_discovery).await?;
+            run.settle(&mut progress, NO_STEADY_TIME, is_not_about_discovery).await?;
             run.hasten_discovery().await?;
         }
 
-        let before = run.settle(&mut progress, 0, |_| true).await?;
+        // Wait until no problem of any kind is left. This is the state before the event.
+        let before = run.settle(&mut progress, NO_STEADY_TIME, |_| true).await?;
         run.expected.masters = Some(before.view.masters().count());
         run.find_shards(&before.view).await?;
 
@@ -261,6 +283,11 @@ impl SurvivalRun {
         observation.before = before;
     }
 
+    /// Returns the Redis under test. It is the first of the deployment's servers.
+    fn server_under_test(&self) -> &DeployedServer {
+        &self.deployment.servers[0]
+    }
+
     /// Whether a master accepts writes. Without one, only [`Self::finish`] is left to do.
     pub(crate) fn is_writable(&self) -> bool {
         !self.shards.borrow().is_empty()
@@ -272,7 +299,7 @@ impl SurvivalRun {
     pub(crate) async fn inject(
         &self,
         event: Event,
-        faults: FaultInjector,
+        inject_faults: FaultInjector,
         is_alone: bool,
     ) -> Result {
         self.observation.borrow_mut().set_event(event);
@@ -290,12 +317,13 @@ impl SurvivalRun {
             self.target().skip_waits(self.skippable_waits(event));
         }
 
-        faults(self).await
+        inject_faults(self).await
     }
 
     /// Returns why the event cannot happen to this deployment, or `None` if it can.
     fn reason_to_skip(&self, event: Event) -> Option<String> {
         let needs = event.spec().needs;
+        // These events need no second pod, so they can happen to any deployment.
         if matches!(
             needs,
             EventNeeds::Any | EventNeeds::OldManifests | EventNeeds::Request | EventNeeds::Restore
@@ -346,6 +374,7 @@ impl SurvivalRun {
         }
 
         if self.observation.borrow().old_pods_serve {
+            // A stuck rollout has stopped no old pod, so there is no recovery to wait for.
             let unchanged = SettledState { view: self.view(), problems: Vec::new(), waited_ms: 0 };
             self.observation.borrow_mut().after = Some(unchanged);
         } else {
@@ -353,6 +382,7 @@ impl SurvivalRun {
         }
         self.observation.borrow_mut().skipped_until_ms = self.skipped_until_ms();
 
+        // The first comparison is of the writes before the faults, the second of those during them.
         let (lost_earlier, mut lost) = self.read_back().await?;
         lost.add(&lost_earlier);
 
@@ -417,10 +447,10 @@ impl SurvivalRun {
 
         let observation = self.observation.borrow();
         if let Some(capacity) = &observation.capacity
-            && let Some(ms) = capacity.slowest_sync_ms
-            && ms >= SLOW_SYNC_MS
+            && let Some(sync_ms) = capacity.slowest_sync_ms
+            && sync_ms >= SLOW_SYNC_MS
         {
-            return Some(format!("a sync took {ms} ms"));
+            return Some(format!("a sync took {sync_ms} ms"));
         }
 
         let latest = self.view();
@@ -459,8 +489,8 @@ impl SurvivalRun {
         is_final.then_some(recovered)
     }
 
-    /// How long the roles must stay the same. A member notices a missing peer only after its
-    /// timeout.
+    /// Returns how long the roles must stay the same before the deployment counts as recovered. A
+    /// member notices a missing peer only after its failure timeout.
     fn steady_ms(&self) -> u64 {
         if self.can_fail_over() { self.timeouts.detection + DETECTION_MARGIN_MS } else { 0 }
     }
@@ -475,7 +505,8 @@ impl SurvivalRun {
             return false;
         }
 
-        // A master's pod that was up has a new problem, even if another pod had the same before.
+        // If a master's pod was up before the event, its problem is new, even if another pod of the
+        // workload had the same problem before.
         let is_master = self.shards.borrow().iter().any(|shard| {
             shard.master.pod == problem.pod && shard.master.container == problem.container
         });
@@ -489,15 +520,15 @@ impl SurvivalRun {
         WaitProgress::since(&self.latest_view.borrow(), self.deployment.now_ms())
     }
 
-    /// Polls until the problems that `counts` selects are gone and the roles have not changed for
-    /// `steady_ms`, or until those problems cannot go away any more.
+    /// Polls until the problems that `is_relevant` selects are gone and the roles have not changed
+    /// for `steady_ms`, or until those problems cannot go away any more.
     async fn settle(
         &self,
         progress: &mut WaitProgress,
         steady_ms: u64,
-        counts: impl Fn(&HealthProblem) -> bool,
+        is_relevant: impl Fn(&HealthProblem) -> bool,
     ) -> Result<SettledState> {
-        Box::pin(self.settle_dyn(progress, steady_ms, &counts)).await
+        Box::pin(self.settle_dyn(progress, steady_ms, &is_relevant)).await
     }
 
     /// The body of [`Self::settle`]. It is not generic, so it is compiled once for all callers.
@@ -505,7 +536,7 @@ impl SurvivalRun {
         &self,
         progress: &mut WaitProgress,
         steady_ms: u64,
-        counts: &dyn Fn(&HealthProblem) -> bool,
+        is_relevant: &dyn Fn(&HealthProblem) -> bool,
     ) -> Result<SettledState> {
         let began_ms = self.deployment.now_ms();
         let mut polls_past_deadline = 0;
@@ -513,13 +544,14 @@ impl SurvivalRun {
         self.watch(async |view| {
             progress.record(view);
             let mut problems = view.problems(&self.expected);
-            problems.retain(counts);
+            problems.retain(is_relevant);
             if problems.is_empty() {
                 let client_problem =
                     self.selection_problem(view).or_else(|| self.client_problem(view, began_ms));
                 problems.extend(client_problem);
             }
 
+            // Without problems, the roles must still stay the same for a while.
             let steady_at_ms = progress.changed_ms + self.steady_window(view, steady_ms);
             if problems.is_empty() && view.at_ms < steady_at_ms {
                 if !progress.is_flapping() {
@@ -530,12 +562,14 @@ impl SurvivalRun {
                 problems.push(HealthProblem::new(ProblemKind::NoMaster, &Member::default(), text));
             }
 
+            // Keep waiting while a problem may still go away.
             self.find_refused_logins(progress, view).await;
             if let Some((awaited, until_ms)) = progress.next_wait(view, &problems, &self.timeouts) {
                 polls_past_deadline = 0;
                 return Ok(self.awaiting(awaited, until_ms));
             }
 
+            // A problem that remains must show in several polls.
             polls_past_deadline += 1;
             let may_retry =
                 polls_past_deadline < POLLS_PAST_DEADLINE && progress.limit_ms.is_none();
@@ -554,16 +588,17 @@ impl SurvivalRun {
         &self,
         mut decide: impl AsyncFnMut(&HealthView) -> Result<Poll<T>>,
     ) -> Result<T> {
-        let pod_count: u64 = self.expected.pods.iter().map(|(_, _, pods)| *pods as u64).sum();
+        let pod_count: u64 =
+            self.expected.pods.iter().map(|(_workload, _container, pods)| *pods as u64).sum();
         let shortest_interval = Duration::from_millis(POLL_MS_PER_POD * pod_count);
         wait::poll(shortest_interval, async || decide(&self.poll().await?).await).await
     }
 
     /// Returns the answer that makes [`Self::watch`] poll again. It names what is awaited, and
     /// until when at most.
-    pub(super) fn awaiting<T>(&self, what: impl Into<String>, until_ms: u64) -> Poll<T> {
+    pub(super) fn awaiting<T>(&self, awaited: impl Into<String>, until_ms: u64) -> Poll<T> {
         let remaining_ms = until_ms.saturating_sub(self.deployment.now_ms());
-        Poll::Pending(what.into(), Duration::from_millis(remaining_ms))
+        Poll::Pending(awaited.into(), Duration::from_millis(remaining_ms))
     }
 
     /// Keeps polling while `work` runs.
@@ -571,6 +606,7 @@ impl SurvivalRun {
         &self,
         work: impl Future<Output = std::result::Result<T, E>>,
     ) -> Result<T> {
+        // The polling ends only if it fails. `watched(drop, …)` hides it from the progress display.
         tokio::select! {
             biased;
             done = work => done.map_err(Into::into),
@@ -583,7 +619,7 @@ impl SurvivalRun {
         self.latest_view.borrow().clone()
     }
 
-    /// Asks every member once.
+    /// Asks every member for its state once, records the result, and returns it.
     pub(crate) fn poll(&self) -> LocalBoxFuture<'_, Result<HealthView>> {
         // Nearly every step awaits this. Without the box, each of their futures would contain it.
         Box::pin(self.poll_and_record())
@@ -591,7 +627,8 @@ impl SurvivalRun {
 
     async fn poll_and_record(&self) -> Result<HealthView> {
         let began = Instant::now();
-        // The progress display shows what the polls wait for, not each of their commands.
+        // The progress display shows what the polls wait for, not each of their commands. So `drop`
+        // discards the waits of this poll.
         let mut view = wait::watched(drop, self.deployment.poll()).await?;
         if let Some(service) = self.routed_service_key()
             && self.plan.operator_resource().is_some()

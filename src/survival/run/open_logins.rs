@@ -1,4 +1,7 @@
-//! Finds open logins: tries to use a key without the password at each Redis that has a password.
+//! Finds open logins, that is, ways into a Redis that bypass its password.
+//!
+//! At each Redis that has a password, it tries to use a key without that password, as each ACL user
+//! that may need none.
 
 use super::SurvivalRun;
 use crate::survival::{
@@ -22,8 +25,10 @@ async fn find_at_member(run: &SurvivalRun, member: &Member) -> Result<Vec<OpenLo
     let client = &run.deployment.client;
     let mut endpoint = run.deployment.endpoint(member)?;
     let config = &run.deployment.server(member)?.role.config;
+    // A client certificate would log us in. If Redis demands one, no client gets in without it.
     if config.logs_in_by_certificate() {
-        if endpoint.tls.is_some() && config.is_on("tls-auth-clients", true) {
+        let is_on_by_default = true;
+        if endpoint.tls.is_some() && config.is_on("tls-auth-clients", is_on_by_default) {
             return Ok(Vec::new());
         }
         endpoint.client_certificate = None;
@@ -34,7 +39,7 @@ async fn find_at_member(run: &SurvivalRun, member: &Member) -> Result<Vec<OpenLo
         return Ok(Vec::new());
     }
 
-    let anonymous = OpenLogin {
+    let base_login = OpenLogin {
         workload: member.workload.clone(),
         container: member.container.clone(),
         user: None,
@@ -43,22 +48,22 @@ async fn find_at_member(run: &SurvivalRun, member: &Member) -> Result<Vec<OpenLo
     };
     let mut logins = Vec::new();
     let mut unanswered =
-        users.no_answer.as_ref().map(|why| format!("Redis did not list its users: {why}"));
-    for stranger in &users.passwordless {
-        match stranger.try_keys(client, &endpoint).await? {
+        users.no_answer.as_ref().map(|error| format!("Redis did not list its users: {error}"));
+    for acl_user in &users.passwordless {
+        match acl_user.try_keys(client, &endpoint).await? {
             UnauthenticatedAccess::UsesKeys => {
-                logins.push(OpenLogin { user: stranger.user.clone(), ..anonymous.clone() });
+                logins.push(OpenLogin { user: acl_user.user.clone(), ..base_login.clone() });
             }
-            UnauthenticatedAccess::Unknown(why) => {
+            UnauthenticatedAccess::Unknown(error) => {
                 unanswered =
-                    Some(format!("a request without it was neither served nor refused: {why}"));
+                    Some(format!("a request without it was neither served nor refused: {error}"));
             }
             UnauthenticatedAccess::Refused | UnauthenticatedAccess::Restricted => {}
         }
     }
 
     if let Some(reason) = unanswered {
-        logins.push(OpenLogin { unanswered: Some(run.plan.redactor.text(&reason)), ..anonymous });
+        logins.push(OpenLogin { unanswered: Some(run.plan.redactor.text(&reason)), ..base_login });
     }
     Ok(logins)
 }

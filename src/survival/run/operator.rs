@@ -1,5 +1,8 @@
-//! The parts of a run that differ for a Redis that an operator manages. The operator links the
-//! servers, moves the master's label, and replaces the pods.
+//! The parts of a run that differ for a Redis that a Kubernetes operator manages. The operator
+//! links the servers, moves the master's label, and replaces the pods.
+//!
+//! A server is a Redis or Sentinel container. The operator creates its workload for a custom
+//! resource. A `HealthView` is the state of all running servers at one poll.
 
 use super::{SurvivalPlan, SurvivalRun};
 use crate::{
@@ -17,7 +20,7 @@ use crate::{
     },
 };
 
-/// The assumed failure timeout of an operator, which no server reports.
+/// How long an operator is assumed to need to notice a failed master. No server reports this time.
 pub(super) const DETECTION_MS: u64 = 15_000;
 
 impl SurvivalPlan {
@@ -34,12 +37,14 @@ impl SurvivalPlan {
         Some(u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).into())
     }
 
+    /// Returns the custom resource for which the server's workload was made.
     fn resource_of(&self, server: &Server) -> Option<ObjectKey> {
         self.set.get(&server.id.workload)?.made_for()
     }
 
-    /// Returns the servers of the custom resource, and the Sentinels of a resource that names it.
-    /// The `bool` is true for a Sentinel. `None` if no operator manages the Redis under test.
+    /// Returns the servers of the custom resource, and the Sentinels of another resource that names
+    /// it, as pairs `(server, is_sentinel)`. Returns `None` if no operator manages the Redis under
+    /// test.
     pub(super) fn operated_servers(&self) -> Option<Vec<(&Server, bool)>> {
         let resource = self.operator_resource()?;
 
@@ -85,8 +90,10 @@ impl SurvivalRun {
     }
 
     /// Waits for the operator to set its labels, and returns the Service that selects the master
-    /// alone. A Service for masters that still selects no pod at the timeout is returned too, so
-    /// that its clients fail.
+    /// alone.
+    ///
+    /// If a Service for writers still selects no pod at the timeout, that one is returned, so that
+    /// the clients fail as its real clients would.
     pub(super) async fn master_service(
         &self,
         services: Vec<ServicePort>,
@@ -95,23 +102,25 @@ impl SurvivalRun {
 
         self.watch(async |view| {
             let mut view = view.clone();
-            let mut without_pods = Vec::new();
+            let mut services_without_pods = Vec::new();
             for service in services.iter().filter(|service| !service.headless) {
                 self.mark_selected(&service.key, &mut view).await?;
-                if view.misselected().is_none() {
+                let selects_only_master = view.misselected().is_none();
+                if selects_only_master {
                     return Ok(Poll::Ready(Some(service.clone())));
                 }
                 if view.redis().all(|(member, _)| member.is_selected == Some(false)) {
-                    without_pods.push(service);
+                    services_without_pods.push(service);
                 }
             }
 
-            if !without_pods.is_empty() && view.at_ms < until_ms {
+            if !services_without_pods.is_empty() && view.at_ms < until_ms {
                 return Ok(self.awaiting("the operator to label the master", until_ms));
             }
 
-            let for_writers =
-                without_pods.into_iter().find(|service| !is_for_readers(&service.key.name));
+            let for_writers = services_without_pods
+                .into_iter()
+                .find(|service| !is_for_readers(&service.key.name));
             Ok(Poll::Ready(for_writers.cloned()))
         })
         .await
