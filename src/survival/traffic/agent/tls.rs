@@ -1,5 +1,5 @@
-//! The TLS configuration of a client: which server certificates it accepts, and which certificate
-//! it presents.
+//! Builds the TLS configuration with which the agent, the program in the test's client pod,
+//! connects to a server: which server certificates it accepts, and which certificate it presents.
 
 use super::wire::{TlsSettings, TlsVerification};
 use std::sync::Arc;
@@ -16,11 +16,12 @@ use tokio_rustls::rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-/// Builds the configuration for one connection. Errors never quote PEM text.
+/// Builds the configuration for one connection. Errors never quote PEM text, which may hold a
+/// private key.
 pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
-    let trusted = parse_certificates(&tls.trust.authority);
+    let trusted_certificates = parse_certificates(&tls.trust.authority);
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
+    roots.add_parsable_certificates(trusted_certificates.iter().cloned());
     if roots.is_empty() && tls.verify != TlsVerification::Nothing {
         return Err("there is no readable CA certificate for TLS".into());
     }
@@ -34,8 +35,13 @@ pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
 
     let builder = match tls.verify {
         TlsVerification::Full => builder.with_root_certificates(roots),
-        verify => {
-            let verifier = AnyHostNameVerifier { verify, trusted, roots, algorithms };
+        verification => {
+            let verifier = AnyHostNameVerifier {
+                verify: verification,
+                trusted: trusted_certificates,
+                roots,
+                algorithms,
+            };
             builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         }
     };
@@ -79,8 +85,11 @@ fn parse_certificates(pem: &str) -> Vec<CertificateDer<'static>> {
 /// A verifier that ignores the host name, for a server that is reached by its IP address.
 #[derive(Debug)]
 struct AnyHostNameVerifier {
+    /// Whether to check the CA, or nothing at all.
     verify: TlsVerification,
+    /// The certificates of the trusted bundle, as they were given.
     trusted: Vec<CertificateDer<'static>>,
+    /// The same certificates, as trust anchors.
     roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -90,12 +99,18 @@ impl AnyHostNameVerifier {
     fn verify_chain(
         &self,
         certificate: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
         let parsed = ParsedCertificate::try_from(certificate)?;
         let algorithms = self.algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, algorithms)
+        verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            intermediates,
+            now,
+            algorithms,
+        )
     }
 
     /// Whether this very certificate is in the trusted bundle.
@@ -108,22 +123,22 @@ impl ServerCertVerifier for AnyHostNameVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
+        intermediates: &[CertificateDer<'_>],
+        _server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if self.verify == TlsVerification::Nothing {
             return Ok(ServerCertVerified::assertion());
         }
 
-        match self.verify_chain(certificate, chain, now) {
+        match self.verify_chain(certificate, intermediates, now) {
             Ok(()) => Ok(ServerCertVerified::assertion()),
             Err(expired @ Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
                 Err(expired)
             }
-            // Unlike OpenSSL, rustls refuses X.509 v1 and `CA:TRUE` for a server. They pass if the
-            // certificate itself is trusted.
+            // Unlike OpenSSL, rustls refuses a server certificate that is X.509 v1 or has
+            // `CA:TRUE`. Such a certificate passes if it is itself in the trusted bundle.
             Err(_) if self.is_trusted(certificate) => Ok(ServerCertVerified::assertion()),
             Err(error) => Err(error),
         }
@@ -135,7 +150,8 @@ impl ServerCertVerifier for AnyHostNameVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        // rustls reads the key of an X.509 v1 certificate only as that of a trust anchor.
+        // rustls parses an X.509 v1 certificate only as a trust anchor. So the certificate is put
+        // into a temporary store, just to get its public key.
         let mut store = RootCertStore::empty();
         store.add(certificate.clone())?;
         let public_key = store
@@ -144,13 +160,13 @@ impl ServerCertVerifier for AnyHostNameVerifier {
             .and_then(|anchor| parse_public_key(&anchor.subject_public_key_info))
             .ok_or(CertificateError::BadEncoding)?;
 
-        let candidates = self
+        let algorithms_of_scheme = self
             .algorithms
             .mapping
             .iter()
             .filter(|(scheme, _)| *scheme == signed.scheme)
             .flat_map(|(_, algorithms)| *algorithms);
-        for algorithm in candidates {
+        for algorithm in algorithms_of_scheme {
             let fits_key = algorithm.public_key_alg_id().as_ref() == public_key.algorithm_id;
             if fits_key
                 && algorithm.verify_signature(public_key.key, message, signed.signature()).is_ok()
@@ -175,6 +191,7 @@ impl ServerCertVerifier for AnyHostNameVerifier {
     }
 }
 
+/// The two parts of a `SubjectPublicKeyInfo`, without their DER tags and lengths.
 struct PublicKeyInfo<'a> {
     algorithm_id: &'a [u8],
     key: &'a [u8],
@@ -193,10 +210,10 @@ fn parse_public_key(info: &[u8]) -> Option<PublicKeyInfo<'_>> {
 fn split_der_element(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     // After the tag comes a length below 0x80, or 0x81 and one length byte, or 0x82 and two.
     match bytes {
-        [_, length @ 0..=0x7f, rest @ ..] | [_, 0x81, length, rest @ ..] => {
+        [_tag, length @ 0..=0x7f, rest @ ..] | [_tag, 0x81, length, rest @ ..] => {
             rest.split_at_checked(usize::from(*length))
         }
-        [_, 0x82, high, low, rest @ ..] => {
+        [_tag, 0x82, high, low, rest @ ..] => {
             rest.split_at_checked(usize::from(u16::from_be_bytes([*high, *low])))
         }
         _ => None,

@@ -1,7 +1,9 @@
-//! Generates values that identify the write that stored them.
+//! Generates the values that the test's clients write to Redis. Each value identifies the write
+//! that stored it, so that lost and changed writes can be found later.
 //!
-//! A value contains a token with the workload's seed, the write's number and a checksum of both.
-//! A foreign or truncated value can therefore be recognised.
+//! A *workload* is a series of numbered writes, and its *seed* is a number that tells it apart from
+//! other workloads. A value contains a *token* with the seed, the write's number and a checksum of
+//! both. A foreign or truncated value can therefore be recognised.
 
 use sha2::{Digest, Sha256};
 
@@ -16,22 +18,23 @@ const LCG_INCREMENT: u64 = 1_442_695_040_888_963_407;
 const UNIQUE_PADDING_BYTES: usize = 1024;
 
 /// Returns the token of a write: `<seed>.<number>.<checksum>`.
-pub(crate) fn token(seed: u64, number: u64) -> String {
-    let digest = Sha256::digest(format!("{seed:016x}.{number}"));
+pub(crate) fn token(seed: u64, write_number: u64) -> String {
+    let digest = Sha256::digest(format!("{seed:016x}.{write_number}"));
     format!(
-        "{seed:016x}.{number}.{:02x}{:02x}{:02x}{:02x}",
+        "{seed:016x}.{write_number}.{:02x}{:02x}{:02x}{:02x}",
         digest[0], digest[1], digest[2], digest[3]
     )
 }
 
 /// Returns the template with `{}` replaced by the write's token, padded to `length` bytes with
 /// letters that differ from write to write.
-pub(crate) fn generate(template: &str, seed: u64, number: u64, length: usize) -> Vec<u8> {
-    let mut bytes = template.replace("{}", &token(seed, number)).into_bytes();
+pub(crate) fn generate(template: &str, seed: u64, write_number: u64, length: usize) -> Vec<u8> {
+    let mut bytes = template.replace("{}", &token(seed, write_number)).into_bytes();
     let padding_start = bytes.len();
 
-    // Pseudo-random letters are cheap to make, and a server cannot store them once for all values.
-    let mut state = seed ^ number.wrapping_mul(HASH_MULTIPLIER);
+    // Pseudo-random letters are cheap to make. They also differ between values, so a server cannot
+    // save space by storing the padding only once.
+    let mut state = seed ^ write_number.wrapping_mul(HASH_MULTIPLIER);
     while bytes.len() < length.min(padding_start + UNIQUE_PADDING_BYTES) {
         state = state.wrapping_mul(LCG_MULTIPLIER).wrapping_add(LCG_INCREMENT);
         let letters = eight_letters(state);
@@ -39,6 +42,7 @@ pub(crate) fn generate(template: &str, seed: u64, number: u64, length: usize) ->
         bytes.extend_from_slice(&letters[..count]);
     }
 
+    // The rest of the padding repeats those letters.
     while bytes.len() < length {
         let count = UNIQUE_PADDING_BYTES.min(length - bytes.len());
         bytes.extend_from_within(padding_start..padding_start + count);
@@ -58,8 +62,8 @@ fn eight_letters(state: u64) -> [u8; 8] {
 pub(crate) fn parse_write_number(text: &str, seed: u64) -> Option<u64> {
     let (_, after_seed) = text.split_once(&format!("{seed:016x}."))?;
     let (digits, _) = after_seed.split_once('.')?;
-    let number = digits.parse().ok()?;
-    text.contains(&token(seed, number)).then_some(number)
+    let write_number = digits.parse().ok()?;
+    text.contains(&token(seed, write_number)).then_some(write_number)
 }
 
 #[cfg(test)]

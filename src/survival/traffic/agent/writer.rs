@@ -1,7 +1,12 @@
-//! Runs a workload with concurrent writers, until it is stopped or reaches its count.
+//! Runs a *workload*: a series of writes to Redis by concurrent writers, until it is stopped or
+//! reaches its count.
 //!
-//! Each writer has its own keys and uses the workload's key patterns in turn. It sends one write at
-//! a time, and reports the result before it sends the next.
+//! This is a part of the *agent*, the program in the test's client pod. The agent reports each
+//! write as a *record* to the *driver*, the process that runs the test. The result of a write is
+//! its [`Fate`]: acknowledged, refused or unknown.
+//!
+//! Each writer has its own keys and uses the workload's key patterns (its *places*) in turn. It
+//! sends one write at a time, and reports the result before it sends the next.
 
 use super::{
     AgentClock, classify_reply,
@@ -35,13 +40,15 @@ const GROUP: &str = "workers";
 /// The pause after a write that was not acknowledged. It keeps a writer from hammering a dead port,
 /// and is the precision to which an outage is measured.
 const BACKOFF: Duration = Duration::from_millis(5);
-/// The same pause if each attempt costs a TLS handshake or a search for the master. The servers
-/// need their time to recover.
+/// Replaces [`BACKOFF`] if each attempt costs a TLS handshake or a search for the master. Frequent
+/// attempts would then take time that the servers need to recover.
 const LONG_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The number of writes in one cycle on a stream. The first four steps add entries.
 const STEPS_PER_CYCLE: usize = 6;
+/// The step of a cycle that sends `XREADGROUP`. Steps count from 0.
 const DELIVER_STEP: usize = 4;
+/// The step of a cycle that sends `XACK`.
 const ACKNOWLEDGE_STEP: usize = 5;
 
 /// Runs the workload. Returns when every writer has ended and has sent all its records.
@@ -74,6 +81,7 @@ pub(super) async fn run(
     join_tasks(tasks, "a writer", sink).await
 }
 
+/// One of the concurrent writers of a workload.
 struct WorkloadWriter {
     plan: Arc<WritePlan>,
     /// This writer's position among the `writer_count` writers.
@@ -87,6 +95,7 @@ struct WorkloadWriter {
     next_connection_id: Arc<AtomicU64>,
     /// The streams that this writer has used, by database and key.
     streams: HashMap<(u32, String), StreamProgress>,
+    /// Times the pause after a write that was not acknowledged.
     backoff: Interval,
     /// `None` if the workload has no rate limit.
     rate_limiter: Option<Interval>,
@@ -143,9 +152,9 @@ impl WorkloadWriter {
         let plan = Arc::clone(&self.plan);
         let place_count = u64::try_from(plan.places.len()).unwrap_or(u64::MAX).max(1);
 
-        for step in 0.. {
+        for own_write_index in 0.. {
             // The writers interleave their numbers, so that each is unique in the workload.
-            let write_number = step * self.writer_count + self.index;
+            let write_number = own_write_index * self.writer_count + self.index;
             let has_reached_count = plan.count.is_some_and(|count| write_number >= count);
             if has_reached_count || *stopped.borrow() {
                 break;
@@ -160,8 +169,8 @@ impl WorkloadWriter {
             }
 
             // A round is one write to each key pattern.
-            let round = step / place_count;
-            let Ok(place_index) = usize::try_from(step % place_count) else { break };
+            let round = own_write_index / place_count;
+            let Ok(place_index) = usize::try_from(own_write_index % place_count) else { break };
             let Some(place) = plan.places.get(place_index) else { break };
 
             let is_acknowledged = self.write(write_number, place, round).await?;
@@ -176,14 +185,18 @@ impl WorkloadWriter {
     /// Sends one write and reports its result. Returns whether it was acknowledged.
     async fn write(
         &mut self,
-        number: u64,
+        write_number: u64,
         place: &Place,
         round: u64,
     ) -> Result<bool, OutputClosed> {
         let db = place.db;
         let key = self.key(place, round);
-        let value =
-            value::generate(&self.plan.template, self.plan.seed, number, self.plan.value_bytes);
+        let value = value::generate(
+            &self.plan.template,
+            self.plan.seed,
+            write_number,
+            self.plan.value_bytes,
+        );
         let is_stream = self.is_stream_round(round);
         let pending = if is_stream {
             self.stream_progress(db, &key).next_write(&key, value)
@@ -206,7 +219,7 @@ impl WorkloadWriter {
 
         let is_acknowledged = fate == Fate::Acknowledged;
         let written = Written {
-            write: number,
+            write: write_number,
             writer: u32::try_from(self.index).unwrap_or(u32::MAX),
             db,
             key,
@@ -238,14 +251,16 @@ impl WorkloadWriter {
 
         let own_key_index = match key_limit {
             Some(limit) => {
-                let own_keys = limit.saturating_sub(self.index).div_ceil(self.writer_count).max(1);
+                let own_key_count =
+                    limit.saturating_sub(self.index).div_ceil(self.writer_count).max(1);
                 // In a mixed workload, each data type gets only every other round.
                 let round_of_type = if is_mixed { round / 2 } else { round };
-                round_of_type % own_keys
+                round_of_type % own_key_count
             }
             None => round,
         };
 
+        // Like the numbers of the writes, those of the keys are interleaved among the writers.
         let key_number = own_key_index * self.writer_count + self.index;
         let key = place.key.replace("{}", &key_number.to_string());
         if is_stream && is_mixed { key + ":stream" } else { key }
@@ -263,29 +278,31 @@ impl WorkloadWriter {
         db: u32,
         args: &[Vec<u8>],
     ) -> Result<(Answer, Option<u64>), OutputClosed> {
-        let mut open = match self.take_usable_connection(db) {
-            Some(open) => open,
+        let mut numbered = match self.take_usable_connection(db) {
+            Some(numbered) => numbered,
             None => match self.open_connection(db).await {
-                Ok(open) => {
-                    self.report_connected(&open).await?;
-                    open
+                Ok(numbered) => {
+                    self.report_connected(&numbered).await?;
+                    numbered
                 }
                 Err(error) => return Ok((classify_reply(Err(error)), None)),
             },
         };
 
-        let connection_id = open.id;
-        let reply = open.connection.command(args).await;
+        let connection_id = numbered.id;
+        let reply = numbered.connection.command(args).await;
         // A connection that broke must not be used again, even if this write was never sent.
         if reply.is_ok() {
-            self.connections.insert(db, open);
+            self.connections.insert(db, numbered);
         }
         Ok((classify_reply(reply), Some(connection_id)))
     }
 
+    /// Takes the connection to this database out of the map. Returns `None` if there is none, or if
+    /// the server has closed it or sent unexpected data.
     fn take_usable_connection(&mut self, db: u32) -> Option<NumberedConnection> {
-        let mut open = self.connections.remove(&db)?;
-        if open.connection.is_stale() { None } else { Some(open) }
+        let mut numbered = self.connections.remove(&db)?;
+        if numbered.connection.is_stale() { None } else { Some(numbered) }
     }
 
     async fn open_connection(&self, db: u32) -> Result<NumberedConnection, ExchangeError> {
@@ -295,11 +312,11 @@ impl WorkloadWriter {
         Ok(NumberedConnection { id, connection })
     }
 
-    async fn report_connected(&self, open: &NumberedConnection) -> Result<(), OutputClosed> {
+    async fn report_connected(&self, numbered: &NumberedConnection) -> Result<(), OutputClosed> {
         let record = RecordBody::Connected {
-            connection: open.id,
-            peer: open.connection.peer.to_string(),
-            run_id: open.connection.run_id.clone(),
+            connection: numbered.id,
+            peer: numbered.connection.peer.to_string(),
+            run_id: numbered.connection.run_id.clone(),
             at_ns: self.clock.now_ns(),
         };
         self.sink.send(record).await
@@ -309,7 +326,9 @@ impl WorkloadWriter {
 /// A writer's position in its cycle of commands on one stream.
 #[derive(Default)]
 struct StreamProgress {
+    /// Whether the consumer group is known to exist.
     has_group: bool,
+    /// The next step of the cycle.
     step: usize,
     /// The entries of the last delivery, until the step that acknowledges some of them.
     delivered: Vec<EntryId>,
@@ -352,7 +371,7 @@ impl StreamProgress {
         }
     }
 
-    /// Takes the result of a write to the stream into account.
+    /// Updates the progress with the result of a write to the stream.
     fn update(&mut self, kind: &WriteKind, fate: &Fate) {
         match (kind, fate) {
             (WriteKind::Group { .. }, Fate::Acknowledged) => self.has_group = true,
@@ -422,11 +441,14 @@ fn interpret_answer(kind: WriteKind, answer: Answer) -> (WriteKind, Fate) {
             Some(entries) => (WriteKind::Deliver { group, entries }, Fate::Acknowledged),
             None => (WriteKind::Deliver { group, entries: Vec::new() }, unexpected_reply(&reply)),
         },
-        (WriteKind::Acknowledge { group, entries }, Value::Int(acked)) => {
-            let fate = if usize::try_from(*acked).is_ok_and(|acked| acked == entries.len()) {
+        (WriteKind::Acknowledge { group, entries }, Value::Int(acknowledged_count)) => {
+            let were_all_pending =
+                usize::try_from(*acknowledged_count).is_ok_and(|count| count == entries.len());
+            let fate = if were_all_pending {
                 Fate::Acknowledged
             } else {
-                let reason = format!("{acked} of {} entries were pending", entries.len());
+                let reason =
+                    format!("{acknowledged_count} of {} entries were pending", entries.len());
                 Fate::Refused { reason }
             };
             (WriteKind::Acknowledge { group, entries }, fate)
@@ -435,6 +457,8 @@ fn interpret_answer(kind: WriteKind, answer: Answer) -> (WriteKind, Fate) {
     }
 }
 
+/// Returns the result of a write whose reply does not fit its command. It may or may not have been
+/// applied.
 fn unexpected_reply(reply: &Value) -> Fate {
     Fate::Unknown { reason: format!("an answer that this command never gives: {reply:?}") }
 }

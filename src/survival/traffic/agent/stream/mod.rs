@@ -1,7 +1,8 @@
 //! A TCP or TLS byte stream that counts the bytes it has really sent.
 //!
-//! The count shows whether a failed command can have reached the server. This module knows nothing
-//! about Redis.
+//! The count shows whether a failed command can have reached the server. The agent, the program in
+//! the test's client pod, sends its commands over such a stream. This module knows nothing about
+//! Redis.
 
 use super::{tls::client_config, wire::TlsSettings};
 use futures::FutureExt as _;
@@ -27,17 +28,21 @@ use tokio_rustls::{
 /// A connected byte stream, with or without TLS.
 pub(super) struct Transport {
     io: Box<dyn DuplexIo>,
+    /// The counter of the [`CountingSocket`] within `io`.
     sent_bytes: Arc<AtomicU64>,
+    /// Whether the last failed read was a TLS alert from the server.
     received_tls_alert: bool,
 }
 
+/// Combines the traits that a plain socket and a TLS stream share, so that either fits into a
+/// `Box`.
 trait DuplexIo: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> DuplexIo for T {}
 
 impl Transport {
-    /// Wraps a connected socket. With `tls`, this does the handshake and verifies the server as
-    /// `host`, unless the settings have another name. After an error, nothing but handshake
-    /// messages has been sent.
+    /// Wraps a connected socket. With `tls`, this does the handshake. The name that the certificate
+    /// is checked for is `host`, unless the settings have another one. After an error, nothing but
+    /// handshake messages has been sent.
     pub(super) async fn new(
         socket: TcpStream,
         tls: Option<&TlsSettings>,
@@ -84,13 +89,14 @@ impl Transport {
         }
     }
 
-    /// Whether the server rejected the TLS session after the handshake. A client finishes its
-    /// handshake before the server has checked the client's certificate.
+    /// Whether the server rejected the TLS session after the handshake. That can happen because a
+    /// client finishes its handshake before the server has checked the client's certificate.
     pub(super) fn was_tls_rejected(&self) -> bool {
         self.received_tls_alert
     }
 
-    /// Whether there is nothing to read: no data, and no end of the stream.
+    /// Whether there is nothing to read: no data, and no end of the stream. If there is data, this
+    /// consumes one byte of it.
     pub(super) fn is_quiet(&mut self) -> bool {
         // Read through TLS, so that its own messages do not count as data. `unconstrained` keeps
         // tokio from postponing the read in favour of other tasks.

@@ -1,10 +1,14 @@
 //! The messages between the driver and the agent: one JSON object per line, in both directions.
 //!
-//! The driver is the harness, and the agent is the program in a client pod. This module only
-//! defines the messages.
+//! The *driver* is the process that runs the tests. The *agent* is a program in a client pod, which
+//! talks to Redis on the driver's behalf. This module only defines their messages.
 //!
-//! Each request has an id. Every record that answers the request carries that id, and the last
-//! record is `done`. If the output ends without `done`, it was cut off.
+//! The driver sends *requests*, and the agent answers each with *records*. Each request has an id.
+//! Every record that answers the request carries that id, and the last record is `done`. If the
+//! output ends without `done`, it was cut off.
+//!
+//! The comments name requests and records as the JSON does: `read-back` is [`Op::ReadBack`], and
+//! `done` is [`RecordBody::Done`].
 
 mod question;
 mod reply;
@@ -55,8 +59,8 @@ pub(crate) enum Op {
     Observe { servers: Vec<ObserveTarget>, every_ms: u64, limits: Limits },
     /// Sends one HTTP/1.1 request. Answered by `http`, then `done`.
     Http(HttpCall),
-    /// Opens a connection that carries the driver's own bytes. Answered by `relaying`, one
-    /// `received` per chunk from the server, then `done` when it is closed or stopped.
+    /// Opens a *relay*: a connection that carries the driver's own bytes. Answered by `relaying`,
+    /// one `received` per chunk from the server, then `done` when it is closed or stopped.
     Relay { address: RedisAddress, limits: Limits },
     /// Sends bytes on the connection that the request `relay` opened. Empty `bytes` close the
     /// sending direction. Answered by `done`.
@@ -66,7 +70,9 @@ pub(crate) enum Op {
 /// One line that the agent sends to the driver.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AgentRecord {
+    /// The id of the request that this record answers.
     pub(crate) id: u64,
+    /// The kind of the record, with its data.
     #[serde(flatten)]
     pub(crate) what: RecordBody,
 }
@@ -83,7 +89,8 @@ pub(crate) enum RecordBody {
     Outcome { outcome: CommandOutcome },
     /// The result of a `pipeline` or `fill` request.
     Tally(Tally),
-    /// A writer has opened a new connection and completed the handshake.
+    /// A writer has opened a new connection and completed the handshake. `connection` is the id by
+    /// which `written` records refer to it, and `peer` is the server's address.
     Connected { connection: u64, peer: String, run_id: Option<String>, at_ns: u64 },
     /// A write was acknowledged or refused, or its result is unknown.
     Written(Written),
@@ -121,7 +128,7 @@ pub struct Reply {
 /// The address of a Redis server and the login for it.
 ///
 /// The credentials are in clear text, so this is only sent to the agent's standard input. It is
-/// never written to the evidence.
+/// never written to the files that a test leaves as evidence.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct RedisAddress {
     pub(crate) host: String,
@@ -158,16 +165,20 @@ impl fmt::Debug for RedisAddress {
 /// How a client finds its master.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum MasterRoute {
-    /// The client asks Sentinels, which have their own login.
+    /// The client asks Sentinels for the master with the name `master`. `at` has the host and port
+    /// of each Sentinel, and `login` has their credentials.
     Sentinels { master: String, at: Vec<(String, u16)>, login: Box<RedisAddress> },
-    /// The client follows cluster redirects from a seed node to the node that owns the key.
+    /// The client follows cluster redirects from a seed node to the node that owns `key`. `seeds`
+    /// has the host and port of each seed node.
     Cluster { seeds: Vec<(String, u16)>, key: String },
 }
 
 /// The settings for a TLS handshake. The private key is in clear text.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct TlsSettings {
+    /// The CA certificates and the server name to check against.
     pub(crate) trust: Tls,
+    /// How much of the server's certificate is checked.
     pub(crate) verify: TlsVerification,
     /// The client's certificate chain and private key, as PEM.
     pub(crate) identity: Option<(String, String)>,
@@ -186,7 +197,7 @@ pub enum TlsVerification {
     Nothing,
 }
 
-/// The released name.
+/// The name under which [`TlsVerification`] was released.
 pub use self::TlsVerification as Verify;
 
 /// The CA certificates and the server name that a TLS client trusts.
@@ -227,6 +238,7 @@ impl Limits {
 
     /// Returns the maximum time for connecting, the handshake and one command.
     pub(crate) fn total_timeout(self) -> Duration {
+        // The handshake and the command each wait for a reply.
         self.connect_timeout() + self.reply_timeout() * 2
     }
 }
@@ -261,6 +273,7 @@ pub(crate) struct Pipeline {
     pub(crate) address: RedisAddress,
     #[serde(flatten)]
     pub(crate) load: Load,
+    /// The seed from which the values are generated.
     pub(crate) seed: u64,
     /// How many connections share the range.
     pub(crate) connections: u32,
@@ -274,7 +287,9 @@ pub(crate) struct Pipeline {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Fill {
     pub(crate) address: RedisAddress,
+    /// The start of each key's name.
     pub(crate) prefix: String,
+    /// The numbers of the batches. A batch is one `MSET` or `EXISTS`.
     pub(crate) batches: std::ops::Range<u64>,
     /// Whether to count the existing keys instead of writing them.
     pub(crate) only_count: bool,
@@ -292,7 +307,8 @@ pub struct Tally {
     pub unknown: u64,
     /// The reason why the first unknown command has no reply.
     pub first_unknown: Option<String>,
-    /// The numbers whose reply was not nil, 0 or an error, as sorted inclusive ranges.
+    /// The numbers of the [`Load`] whose command got a reply other than nil, 0 or an error, as
+    /// sorted inclusive ranges.
     pub hits: Vec<(u64, u64)>,
 }
 
@@ -310,19 +326,31 @@ impl Tally {
     }
 }
 
-/// A workload with the address and the seed that the agent needs to run it.
+/// A workload, which is a series of writes by concurrent writers, with the address and the seed
+/// that the agent needs to run it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WritePlan {
     pub(crate) address: RedisAddress,
+    /// The key patterns, which each writer uses in turn.
     pub(crate) places: Vec<Place>,
+    /// Whether to write strings.
     pub(crate) strings: bool,
+    /// Whether to write streams.
     pub(crate) streams: bool,
+    /// The template for values. `{}` is replaced by a token that is unique to the write.
     pub(crate) template: String,
+    /// Values are padded to this many bytes.
     pub(crate) value_bytes: usize,
+    /// The number of concurrent writers.
     pub(crate) writers: u32,
+    /// The number of keys per pattern, which are then overwritten repeatedly. `None` means a new
+    /// key for each write, and one stream per writer.
     pub(crate) keys: Option<u64>,
+    /// The total number of writes. `None` means until the workload is stopped.
     pub(crate) count: Option<u64>,
+    /// The maximum number of writes per second, over all writers.
     pub(crate) per_second: Option<f64>,
+    /// A number that is part of each token, and tells this workload's values apart from others.
     pub(crate) seed: u64,
     pub(crate) limits: Limits,
 }
@@ -341,11 +369,13 @@ pub struct Place {
 pub(crate) struct Written {
     /// The number of the write within its workload.
     pub(crate) write: u64,
+    /// The index of the writer that sent it.
     pub(crate) writer: u32,
     pub(crate) db: u32,
     pub(crate) key: String,
     #[serde(flatten)]
     pub(crate) kind: WriteKind,
+    /// Whether the write was acknowledged or refused, or its result is unknown.
     #[serde(flatten)]
     pub(crate) fate: Fate,
     pub(crate) sent_ns: u64,
@@ -368,6 +398,7 @@ pub(crate) struct KeySelection {
 pub(crate) struct Found {
     pub(crate) db: u32,
     pub(crate) key: String,
+    /// The value that Redis holds at the key.
     #[serde(flatten)]
     pub(crate) there: StoredValue,
 }
@@ -437,15 +468,16 @@ pub enum ServerState {
     Silent,
 }
 
-/// The released name.
+/// The name under which [`ServerState`] was released.
 pub use self::ServerState as Standing;
 
-/// A period in which a server stayed in one state. It lasts from the first reply with that state
-/// until the last poll that found it was sent.
+/// A period in which a server stayed in one state. It begins with the first reply that showed this
+/// state. It ends at the time when the last poll that showed it was sent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Observed {
     /// The server's index in the request.
     pub(crate) server: usize,
+    /// The state of the server during the period.
     #[serde(flatten)]
     pub(crate) standing: ServerState,
     pub(crate) from_ns: u64,

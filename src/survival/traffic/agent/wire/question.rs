@@ -1,4 +1,8 @@
-//! The messages for a command from a feature file: the request, and its reply with RESP 3 types.
+//! The messages for a Redis command that a step of a feature file sends: the request, and its reply
+//! with RESP 3 types.
+//!
+//! The process that runs the tests sends the request to the *agent*, a program in a client pod. The
+//! agent runs the command and reports a [`CommandOutcome`] for each connection.
 
 use super::{Bytes, Limits, Value};
 use serde::{Deserialize, Serialize};
@@ -6,6 +10,7 @@ use serde::{Deserialize, Serialize};
 /// One command, and how to send it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CommandRequest {
+    /// The name of the command, followed by its arguments.
     pub(crate) command: Vec<Bytes>,
     /// The number of connections to send the command on. All are opened before the first command is
     /// sent, and stay open until the last reply has arrived.
@@ -16,6 +21,7 @@ pub(crate) struct CommandRequest {
     /// items of all pages. If the agent stopped early, the reply's cursor is not 0.
     pub(crate) cursor: Option<usize>,
     pub(crate) session: SessionMode,
+    /// The timeouts for connecting and for the reply.
     pub(crate) limits: Limits,
 }
 
@@ -41,13 +47,14 @@ pub(crate) enum CommandOutcome {
     NotSent(String),
     /// The command was sent but got no reply, so it may or may not have run.
     Unknown(String),
-    /// The connection to resume is closed.
+    /// The connection that [`SessionMode::Resume`] names is not open.
     SessionEnded,
 }
 
 /// A reply that keeps the RESP 3 distinction between lists, sets and maps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ReplyTree {
+    /// A single value, such as a string, an integer or nil.
     Leaf(Value),
     List(Vec<ReplyTree>),
     Set(Vec<ReplyTree>),

@@ -1,4 +1,7 @@
 //! Redis replies as the agent reports them: byte for byte, or as a digest if a value is long.
+//!
+//! The *agent* is a program in a client pod. It talks to Redis, and reports the replies as JSON to
+//! the process that runs the tests.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -62,7 +65,8 @@ impl Value {
         if let Self::Array(values) = self { Some(values) } else { None }
     }
 
-    /// Whether the reply is anything but nil, 0 or an error.
+    /// Whether the reply is anything but nil, 0 or an error. For a command such as `GET` or
+    /// `EXISTS`, that means that the key was found.
     pub(crate) fn is_hit(&self) -> bool {
         !matches!(self, Self::Nil | Self::Int(0) | Self::Error(_))
     }
@@ -93,6 +97,7 @@ impl fmt::Debug for Bytes {
     }
 }
 
+/// The two JSON forms of [`Bytes`].
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum BytesOnWire {
