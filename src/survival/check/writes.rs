@@ -1,8 +1,13 @@
 //! Judges the writes made during an event: how long clients could not write, and whether the
 //! settings allow the writes that were lost.
 //!
+//! An event, such as `failover`, consists of one or more faults, such as a crash of the master.
+//! Meanwhile a client keeps writing to each shard, that is, to each master. The functions here read
+//! the [`EventObservation`] that was recorded, and add their results to the [`EventVerdict`].
+//!
 //! Some loss is by design. For example, replication is asynchronous, so a failover may lose the
-//! latest writes. A loss is an error only if it lasts longer than the settings allow.
+//! latest writes. Each such reason is an [`Allowance`]. A loss is an error only if it lasts longer
+//! than every allowance permits.
 
 use super::error_or_warning;
 use crate::survival::{
@@ -23,7 +28,7 @@ const UNLIMITED: u64 = u64::MAX;
 const DEFAULT_CLUSTER_NODE_TIMEOUT_MS: u64 = 15_000;
 const DEFAULT_MAX_LAG_SECONDS: u64 = 10;
 
-/// Consecutive acknowledged writes that were lost.
+/// Consecutive writes that Redis acknowledged, and that were missing after the event.
 pub(super) struct LostStretch<'o> {
     /// The index of the fault that ended the stretch.
     pub(super) fault: usize,
@@ -36,13 +41,13 @@ impl LostStretch<'_> {
     }
 }
 
-/// A loss that the settings allow.
+/// A reason for which Redis may lose acknowledged writes by design, and how much loss it explains.
 struct Allowance {
     /// The setting or mechanism that explains the loss.
     reason: String,
     /// The longest stretch of writes that may be lost.
     limit_ms: u64,
-    /// A setting would prevent or limit the loss, so it deserves a warning.
+    /// Whether a setting would prevent or limit the loss. An avoidable loss gets a warning.
     is_avoidable: bool,
 }
 
@@ -58,12 +63,13 @@ impl Allowance {
 
 impl EventObservation {
     /// Returns how long the clients of the worst shard could not write because of this fault.
-    /// Returns `None` if the outage never ended, or ended only because the run undid the fault.
-    pub(super) fn down_ms(&self, fault: usize) -> Option<u64> {
-        let outage = self.outage(&self.fault_window(fault))?;
+    /// Returns `None` if the outage never ended, or ended only because the test undid the fault.
+    pub(super) fn down_ms(&self, fault_index: usize) -> Option<u64> {
+        let outage = self.outage(&self.fault_window(fault_index))?;
         let recovered = self.after.as_ref().is_some_and(|after| after.problems.is_empty());
         let never_ended = outage.is_open && !recovered;
-        if self.faults[fault].waits || never_ended {
+        let lasted_until_fault_was_undone = self.faults[fault_index].waits;
+        if lasted_until_fault_was_undone || never_ended {
             return None;
         }
         Some(outage.down_ms)
@@ -77,9 +83,11 @@ impl EventObservation {
                 continue;
             }
 
+            // The loss is blamed on the last fault that began before the stretch was over.
             let end_ms = shard.writes.get(index + 1).map_or(writes.until_ms, |next| next.from_ms);
-            let fault = self.faults.iter().rposition(|fault| fault.at_ms <= end_ms).unwrap_or(0);
-            losses.push(LostStretch { fault, writes });
+            let fault_index =
+                self.faults.iter().rposition(|fault| fault.at_ms <= end_ms).unwrap_or(0);
+            losses.push(LostStretch { fault: fault_index, writes });
         }
         losses
     }
@@ -88,26 +96,28 @@ impl EventObservation {
     /// the longest period of later writes, in milliseconds, that a single fault lost.
     pub(crate) fn loss(&self) -> (usize, u64) {
         let read_backs = self.shards.iter().filter_map(|shard| shard.read_back.as_ref());
-        let lost_before = read_backs.map(|read_back| read_back.lost).sum();
+        let lost_before_faults = read_backs.map(|read_back| read_back.lost).sum();
         let longest_ms = self.shards.iter().filter_map(|shard| self.longest_loss_ms(shard)).max();
-        (lost_before, longest_ms.unwrap_or(0))
+        (lost_before_faults, longest_ms.unwrap_or(0))
     }
 
     /// Returns the longest period from the first to the last write that one fault lost; `None` if
     /// the shard lost no write during the event.
     fn longest_loss_ms(&self, shard: &ShardRecord) -> Option<u64> {
         let mut period_by_fault: BTreeMap<usize, Range<u64>> = BTreeMap::new();
-        for LostStretch { fault, writes } in self.losses(shard) {
-            let period = period_by_fault.entry(fault).or_insert(writes.from_ms..writes.until_ms);
+        for LostStretch { fault: fault_index, writes } in self.losses(shard) {
+            let period =
+                period_by_fault.entry(fault_index).or_insert(writes.from_ms..writes.until_ms);
             period.end = writes.until_ms;
         }
         period_by_fault.into_values().map(|period| (period.end - period.start).max(1)).max()
     }
 
     /// Whether a loss at this fault may come from two Redis servers that had the same data open.
-    fn may_have_overlapped(&self, event: Event, fault: usize) -> bool {
+    fn may_have_overlapped(&self, event: Event, fault_index: usize) -> bool {
         let spec = event.spec();
-        if self.had_two_masters(fault) || spec.destroys == Destroys::Nothing {
+        let leaves_old_master_running = spec.destroys == Destroys::Nothing;
+        if self.had_two_masters(fault_index) || leaves_old_master_running {
             return true;
         }
 
@@ -117,6 +127,7 @@ impl EventObservation {
         is_replaced_at_once && spec.graceful && !self.guarantees_failover()
     }
 
+    /// Whether a pod that was a replica before the event has been seen as a master since.
     fn has_promoted_replica(&self) -> bool {
         let old_replicas: Vec<&String> =
             self.before.view.replicas().map(|(replica, _)| &replica.pod).collect();
@@ -125,15 +136,22 @@ impl EventObservation {
     }
 
     /// Returns the losses that the settings allow, in the order in which they are tried.
-    fn allowances(&self, shard: &ShardRecord, event: Event, overlapped: bool) -> Vec<Allowance> {
+    /// `may_have_overlapped` says whether two Redis servers may have had the same data open.
+    fn allowances(
+        &self,
+        shard: &ShardRecord,
+        event: Event,
+        may_have_overlapped: bool,
+    ) -> Vec<Allowance> {
         let mut allowances = Vec::new();
         if let Some(setting) = self.setting_that_drops_data() {
             allowances.push(Allowance::avoidable(&setting, UNLIMITED));
         }
-        if let Some(allowance) = self.event_allowance(shard, event, overlapped) {
+        if let Some(allowance) = self.event_allowance(shard, event, may_have_overlapped) {
             allowances.push(allowance);
         }
-        if shard.persistence.guarantee(event).is_none() {
+        let should_keep_data = shard.persistence.guarantee(event).is_some();
+        if !should_keep_data {
             allowances.push(Allowance::avoidable("its persistence", UNLIMITED));
         }
         allowances
@@ -145,28 +163,29 @@ impl EventObservation {
         &self,
         shard: &ShardRecord,
         event: Event,
-        overlapped: bool,
+        may_have_overlapped: bool,
     ) -> Option<Allowance> {
         let fsync = shard.config.get("appendfsync").map_or("everysec", String::as_str);
         let fsync_setting = format!("appendfsync {fsync}");
-        let syncs_late = shard.persistence.append_only && fsync != "always";
+        let acknowledges_before_sync = shard.persistence.append_only && fsync != "always";
 
+        // Only a power cut records how many unsynced bytes were dropped.
         let had_power_cut =
             self.capacity.as_ref().is_some_and(|capacity| capacity.dropped_bytes.is_some());
-        if had_power_cut && syncs_late {
+        if had_power_cut && acknowledges_before_sync {
             let limit_ms = if fsync == "no" { UNLIMITED } else { LAG_MS };
             return Some(Allowance::avoidable(&fsync_setting, limit_ms));
         }
 
         // Replication loses writes only when a replica is promoted.
         if self.has_promoted_replica() {
-            if overlapped {
+            if may_have_overlapped {
                 return Some(self.split_brain_allowance(shard, event));
             }
             return Some(Allowance::accepted("asynchronous replication", LAG_MS));
         }
 
-        if overlapped {
+        if may_have_overlapped {
             return Some(Allowance::avoidable("the overlap of two pods", LAG_MS));
         }
         if event.spec().graceful {
@@ -177,26 +196,31 @@ impl EventObservation {
         if event.traits().replacement == Some(PodReplacement::Forced) {
             return Some(Allowance::accepted("a forced deletion", LAG_MS));
         }
-        syncs_late.then(|| Allowance::accepted(&fsync_setting, LAG_MS))
+        if acknowledges_before_sync {
+            return Some(Allowance::accepted(&fsync_setting, LAG_MS));
+        }
+        None
     }
 
     /// Returns how long the old master may accept writes although a replica has been promoted.
     fn split_brain_allowance(&self, shard: &ShardRecord, event: Event) -> Allowance {
-        let number = |name: &str| shard.config.get(name)?.parse::<u64>().ok();
+        let numeric_setting = |name: &str| shard.config.get(name)?.parse::<u64>().ok();
 
         if self.topology == RedisTopology::Cluster {
             let timeout_ms =
-                number("cluster-node-timeout").unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS);
+                numeric_setting("cluster-node-timeout").unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS);
             return Allowance::accepted("cluster-node-timeout", 2 * timeout_ms + LAG_MS);
         }
 
-        let min_replicas = number("min-replicas-to-write").unwrap_or(0);
-        let max_lag_seconds = number("min-replicas-max-lag").unwrap_or(DEFAULT_MAX_LAG_SECONDS);
+        let min_replicas = numeric_setting("min-replicas-to-write").unwrap_or(0);
+        let max_lag_seconds =
+            numeric_setting("min-replicas-max-lag").unwrap_or(DEFAULT_MAX_LAG_SECONDS);
         if min_replicas == 0 || max_lag_seconds == 0 {
             return Allowance::avoidable("a split brain without min-replicas-to-write", UNLIMITED);
         }
 
-        // A master that is not isolated keeps its replicas until the Sentinels take them away.
+        // A master that is not isolated keeps its replicas until the Sentinels take them away. The
+        // only event that destroys nothing is `master-isolated`.
         let is_isolated = event.spec().destroys == Destroys::Nothing;
         let demotion_ms = if is_isolated { 0 } else { DEMOTION_MS };
         let limit_ms = max_lag_seconds * 1000 + 2 * LAG_MS + demotion_ms;
@@ -210,15 +234,15 @@ impl EventVerdict {
         let mut totals = InFlight::default();
         let mut are_all_allowed = true;
 
-        for (index, shard) in observation.shards.iter().enumerate() {
+        for (shard_index, shard) in observation.shards.iter().enumerate() {
             let Some(read_back) = &shard.read_back else { continue };
             totals.acknowledged += count_acknowledged(&shard.writes);
 
             for loss in observation.losses(shard) {
-                // If earlier writes are gone too, both have the same cause, and it is reported
-                // with the earlier writes.
+                // If writes from before the event are gone too, both losses have the same cause.
+                // That cause is reported with the earlier writes, and not again here.
                 let allowed_by = if read_back.lost == 0 {
-                    self.judge_loss(observation, event, index, &loss)
+                    self.judge_loss(observation, event, shard_index, &loss)
                 } else {
                     None
                 };
@@ -244,21 +268,25 @@ impl EventVerdict {
         &mut self,
         observation: &EventObservation,
         event: Event,
-        shard: usize,
+        shard_index: usize,
         loss: &LostStretch<'_>,
     ) -> Option<String> {
         let lost_ms = loss.duration_ms();
-        let two_masters = observation.may_have_overlapped(event, loss.fault);
-        let allowances = observation.allowances(&observation.shards[shard], event, two_masters);
+        let may_have_overlapped = observation.may_have_overlapped(event, loss.fault);
+        let shard = &observation.shards[shard_index];
+        let allowances = observation.allowances(shard, event, may_have_overlapped);
         let allowance = allowances.into_iter().find(|allowance| lost_ms <= allowance.limit_ms);
 
         if allowance.as_ref().is_none_or(|allowance| allowance.is_avoidable) {
-            let text = format!(
+            let message = format!(
                 "{} writes that Redis acknowledged during the event are lost ({lost_ms} ms)",
                 loss.writes.count
             );
-            let severity = error_or_warning(allowance.is_none());
-            self.report(SymptomKind::LostInFlight { shard, two_masters }, severity, text);
+            let is_error = allowance.is_none();
+            let severity = error_or_warning(is_error);
+            let symptom =
+                SymptomKind::LostInFlight { shard: shard_index, two_masters: may_have_overlapped };
+            self.report(symptom, severity, message);
         }
         allowance.map(|allowance| allowance.reason)
     }

@@ -1,5 +1,11 @@
 //! The static description of each event: its names, its help text, which deployments it applies to
-//! and what it destroys. The fields are documented at [`EventSpec`].
+//! and what it destroys.
+//!
+//! An event is something that the tool does to a running Redis, to see what survives. The fields
+//! are documented at [`EventSpec`] and [`EventTraits`].
+//!
+//! Some events run only when the user names them, or when the `gate` command finds that a change of
+//! the manifests affects them. The `*_settings` functions return the values that `gate` compares.
 
 use super::{Destroys, EventNeeds, EventSpec, EventTraits, Fills, MasterFault, PodReplacement};
 use crate::manifest::{ManifestSet, ObjectIndex, Workload, roles::Redis};
@@ -160,7 +166,7 @@ pub(super) const POWER_CUT: EventSpec = EventSpec {
     disruptive: true,
 };
 
-fn power_cut_settings(_set: &ManifestSet, redis: &Redis) -> Value {
+fn power_cut_settings(_manifests: &ManifestSet, redis: &Redis) -> Value {
     setting_values(redis, &["appendfsync", "no-appendfsync-on-rewrite", "aof-load-truncated"])
 }
 
@@ -180,14 +186,16 @@ pub(super) const MEMORY_FULL: EventSpec = EventSpec {
     disruptive: false,
 };
 
-fn memory_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
-    // Without `maxmemory` the result is known at any limit, and a rule predicts it.
-    if redis.maxmemory() == Some(None) {
+fn memory_full_settings(manifests: &ManifestSet, redis: &Redis) -> Value {
+    // Without `maxmemory`, the result is the same at any memory limit, and a rule predicts it
+    // without running the event.
+    let is_maxmemory_known_to_be_unset = redis.maxmemory() == Some(None);
+    if is_maxmemory_known_to_be_unset {
         return Value::Null;
     }
 
     let settings = setting_values(redis, &["maxmemory", "maxmemory-policy"]);
-    let memory_limit = redis.memory_limit(&ObjectIndex::new(set));
+    let memory_limit = redis.memory_limit(&ObjectIndex::new(manifests));
     json!([settings, memory_limit])
 }
 
@@ -207,7 +215,7 @@ pub(super) const DISK_FULL: EventSpec = EventSpec {
     disruptive: false,
 };
 
-fn disk_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
+fn disk_full_settings(manifests: &ManifestSet, redis: &Redis) -> Value {
     let names = [
         "maxmemory",
         "auto-aof-rewrite-percentage",
@@ -215,7 +223,7 @@ fn disk_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
         "stop-writes-on-bgsave-error",
     ];
     let settings = setting_values(redis, &names);
-    let claim_bytes = redis.claim_size(&ObjectIndex::new(set)).map(|(bytes, _)| bytes);
+    let claim_bytes = redis.claim_size(&ObjectIndex::new(manifests)).map(|(bytes, _)| bytes);
     json!([settings, claim_bytes])
 }
 
@@ -235,17 +243,19 @@ pub(super) const RESTART_AT_CAPACITY: EventSpec = EventSpec {
     disruptive: false,
 };
 
-fn restart_at_capacity_settings(set: &ManifestSet, redis: &Redis) -> Value {
+fn restart_at_capacity_settings(manifests: &ManifestSet, redis: &Redis) -> Value {
     let container = &redis.server.id;
-    let object = set.get(&container.workload);
-    let field = |pointer: String| object.and_then(|object| object.at(&pointer));
+    let object = manifests.get(&container.workload);
+    let value_at = |pointer: String| object.and_then(|object| object.at(&pointer));
 
     let grace_period = match object.and_then(Workload::of) {
-        Some(workload) => field(format!("{}/terminationGracePeriodSeconds", workload.pod_spec())),
+        Some(workload) => {
+            value_at(format!("{}/terminationGracePeriodSeconds", workload.pod_spec()))
+        }
         None => None,
     };
     let probes = ["startupProbe", "livenessProbe", "readinessProbe"]
-        .map(|probe| field(format!("{}/{probe}", container.pointer)));
+        .map(|probe| value_at(format!("{}/{probe}", container.pointer)));
     json!([setting_values(redis, &["maxmemory"]), probes, grace_period])
 }
 

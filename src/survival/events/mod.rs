@@ -1,7 +1,8 @@
 //! The registry of events. It describes them and runs none: `injectors` does that.
 //!
 //! An event is something that happens to Redis while clients write, such as a deleted pod or a
-//! drained node. Other modules ask for a property of an event instead of matching on the event.
+//! drained node. Each event has an [`EventSpec`] in `catalogue.rs`. Other modules ask for a
+//! property of an event instead of matching on the event.
 
 mod catalogue;
 
@@ -58,9 +59,10 @@ registry! {
 pub(crate) struct EventSpec {
     /// The name on the command line, such as `pod-deleted`.
     name: &'static str,
+    /// A short description of the event, for users.
     help: &'static str,
-    /// The name shown to users of Docker Compose. `None` if the event does not run by default
-    /// there.
+    /// The name shown to users of Docker Compose, such as `down, up`. `None` if the event does not
+    /// run by default for a Compose file.
     compose: Option<&'static str>,
     pub(crate) traits: EventTraits,
     pub(crate) needs: EventNeeds,
@@ -77,20 +79,24 @@ pub(crate) struct EventTraits {
     alias: Option<&'static str>,
     /// The name shown to users of Docker Compose if the data is in the container, not on a volume.
     pub(crate) compose_without_volume: Option<&'static str>,
-    /// Whether the event affects only one service. Its Compose commands act on all services unless
-    /// they name one.
+    /// Whether the event affects only one Compose service. The matching Compose commands act on all
+    /// services unless they are given the name of one.
     pub(crate) hits_one_service: bool,
+    /// How the event takes the master away, if it is a test of failover.
     pub(crate) master: Option<MasterFault>,
+    /// Set if the event may start a new pod while the old Redis still runs.
     pub(crate) replacement: Option<PodReplacement>,
+    /// The resource that the event fills with data, if any.
     pub(crate) fills: Option<Fills>,
     /// Whether the event drains or stops a node, so that the cluster must keep its spare nodes.
     pub(crate) hits_node: bool,
-    /// Returns the settings that decide the event's result. If a change touches them, `gate` runs
-    /// the event even though it otherwise runs only on request.
+    /// Returns the settings that decide the event's result. If a change of the manifests touches
+    /// them, the `gate` command runs the event even though it otherwise runs only on request.
     pub(crate) decided_by: fn(&ManifestSet, &Redis) -> Value,
 }
 
 impl EventTraits {
+    /// The traits of an event that has none of these properties.
     const NONE: Self = Self {
         alias: None,
         compose_without_volume: None,
@@ -106,6 +112,7 @@ impl EventTraits {
 /// How an event makes the master unavailable, so that a replica should take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MasterFault {
+    /// The master crashes or freezes.
     Down,
     /// Only clients can reach the master.
     Isolated,
@@ -116,14 +123,16 @@ pub(crate) enum MasterFault {
 pub(crate) enum PodReplacement {
     /// The workload's update strategy decides.
     ByStrategy,
-    /// Nothing waits for the old Redis.
+    /// The old pod is force-deleted, so its replacement does not wait for the old Redis to exit.
     Forced,
 }
 
-/// The resource that a capacity event fills.
+/// The resource that an event fills with data, to test Redis at the limit of its capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fills {
+    /// Redis reaches `maxmemory` or the memory limit of its container.
     Memory,
+    /// The volume with the data files runs out of space.
     Volume,
     /// Redis gets a full data set, which it must save and load.
     DataSet,
@@ -135,6 +144,7 @@ pub(crate) enum EventNeeds {
     Any,
     SeveralPods,
     Replicas,
+    /// A deployment for which the user also gives the manifests of an earlier version (`--from`).
     OldManifests,
     /// Any deployment, but only if the user asks for the event.
     Request,
@@ -143,6 +153,7 @@ pub(crate) enum EventNeeds {
 }
 
 impl EventNeeds {
+    /// Whether the event applies only to a deployment with more than one pod.
     pub(crate) fn has_several_pods(self) -> bool {
         matches!(self, Self::SeveralPods | Self::Replicas)
     }
@@ -151,6 +162,7 @@ impl EventNeeds {
 /// The state that an event destroys. Each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Destroys {
+    /// Every process keeps running.
     Nothing,
     /// The process and the container's own files.
     Container,
@@ -204,7 +216,7 @@ impl Event {
         matches!(self.traits().fills, Some(Fills::Volume | Fills::DataSet))
     }
 
-    /// The inverse of [`Self::words`].
+    /// Parses an event's name written with spaces, such as `pod deleted`.
     pub(crate) fn from_words(words: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|event| event.words() == words)
     }

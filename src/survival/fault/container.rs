@@ -1,5 +1,8 @@
-//! Stops and starts the container of a Compose service. Events, fault steps and runbook procedures
-//! all use these functions.
+//! Stops and starts the container of a Compose service. Events, the fault steps of scenarios and
+//! runbook procedures all use these functions.
+//!
+//! The [`Target`] is the environment that runs the manifests. It runs a Compose service as a pod.
+//! An [`Order`] overrides the restart policy of a container, and sends no signal.
 
 use super::{FaultError, PROOF_TIMEOUT, kill_container, terminate_container};
 use crate::{
@@ -31,11 +34,12 @@ pub(crate) async fn stop_container(
 ) -> Result<bool, FaultError> {
     target.order(container, Order::Stop).await?;
 
-    let result = match grace {
+    let stop_result = match grace {
         Some(grace) => terminate_container(target, container, grace).await,
-        None => kill_container(target, container, Kill::Kill).await.map(|_| false),
+        None => kill_container(target, container, Kill::Kill).await.map(|_old_process| false),
     };
-    let has_outlived_grace = match result {
+    let has_outlived_grace = match stop_result {
+        // The container had no process left to signal.
         Err(FaultError::Target(TargetError::Missing(_))) => false,
         result => result?,
     };
@@ -46,7 +50,7 @@ pub(crate) async fn stop_container(
 }
 
 /// Starts a container unless it is running, and waits until the pod's status shows a new process.
-/// That process may already have failed.
+/// That process may already have failed. `order` says whether the container keeps its own files.
 pub(crate) async fn start_container(
     target: &dyn Target,
     container: &ContainerRef,
@@ -80,7 +84,10 @@ pub(crate) async fn await_container(
         }
         Ok(Look::NotYet(format!("{:?}", status.state)))
     };
-    Until::within(timeout).on(target.changes()).met(format!("{container} to {verb}"), poll).await
+
+    // `met` polls until the result is `Ready`, and `on` adds a poll whenever an object changes.
+    let awaited = format!("{container} to {verb}");
+    Until::within(timeout).on(target.changes()).met(awaited, poll).await
 }
 
 fn pod_of(container: &ContainerRef) -> ObjectKey {

@@ -1,5 +1,8 @@
-//! Cuts and restores network links between pods. The caller supplies a function that sends one
-//! request over the links, and the results of such requests prove that the change took effect.
+//! Cuts and restores network links between pods.
+//!
+//! The caller supplies a function that sends one test request over the links. The results of such
+//! requests prove that the change took effect. Each proof is a call of [`Until::met`], which
+//! repeats a poll until it returns [`Look::Ready`], or fails after a timeout.
 
 use super::{FaultError, PROOF_TIMEOUT};
 use crate::{
@@ -15,9 +18,10 @@ use std::{
 /// The result of a test request that was sent over a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Canary {
-    /// The peer answered, possibly with a refusal, so packets pass in both directions.
+    /// The peer answered, possibly with a refusal, so packets pass in both directions. The text is
+    /// the answer.
     Heard(String),
-    /// No answer came before the timeout.
+    /// No answer came before the timeout. The text describes the failure.
     Lost(String),
 }
 
@@ -38,7 +42,8 @@ pub async fn cut_off<F>(
 where
     F: Future<Output = Result<Canary, FaultError>>,
 {
-    await_answers(&send_request, 1).await?;
+    let in_a_row = 1;
+    await_answers(&send_request, in_a_row).await?;
 
     target.cut(links, loss).await?;
     let cut_at = Instant::now();
@@ -54,7 +59,8 @@ where
 {
     let extra_time = match loss {
         Loss::Every => Duration::ZERO,
-        // Most requests get through, and one takes two seconds on a busy cluster.
+        // Most requests get through, so many must be sent. Each takes two seconds on a busy
+        // cluster.
         Loss::OneIn(packets) => Duration::from_secs(10) * packets.get().into(),
     };
 
@@ -86,7 +92,7 @@ where
 
     let in_a_row = match loss {
         Loss::Every => 1,
-        // Each try has a packet in each direction: the request and its answer.
+        // Each request has two packets that could be lost: the request itself and its answer.
         Loss::OneIn(packets) => 3 * u32::from(packets.get()),
     };
     await_answers(&send_request, in_a_row).await
@@ -97,14 +103,14 @@ async fn await_answers<F>(send_request: &impl Fn() -> F, in_a_row: u32) -> Resul
 where
     F: Future<Output = Result<Canary, FaultError>>,
 {
-    let streak = AtomicU32::new(0);
+    let answer_streak = AtomicU32::new(0);
     let poll = || async {
         if let Canary::Lost(reason) = send_request().await? {
-            streak.store(0, Ordering::Relaxed);
+            answer_streak.store(0, Ordering::Relaxed);
             return Ok(Look::NotYet(reason));
         }
 
-        let answered = streak.fetch_add(1, Ordering::Relaxed) + 1;
+        let answered = answer_streak.fetch_add(1, Ordering::Relaxed) + 1;
         if answered >= in_a_row {
             return Ok(Look::Ready(()));
         }

@@ -1,9 +1,13 @@
 //! Breaks things on purpose through the target's verbs, with proof that each fault happened; it
 //! judges no guarantee.
 //!
-//! A function here asks the [`Target`] to do something, such as delete a pod or stop a node, and
-//! then polls until the effect is visible. If the effect does not show in time, the function fails
-//! with [`FaultError::Unproved`].
+//! The [`Target`] is the environment that runs the manifests, such as a cluster. A function here
+//! asks it to do something, such as delete a pod or stop a node, and then polls until the effect is
+//! visible. If the effect does not show in time, the function fails with [`FaultError::Unproved`].
+//!
+//! Most waits have the form `Until::within(timeout).on(target.changes()).met(awaited, poll)`. This
+//! calls `poll` at intervals and whenever an object changes, until it returns [`Look::Ready`].
+//! `awaited` describes the condition for the timeout message.
 
 mod container;
 mod links;
@@ -35,7 +39,7 @@ pub enum FaultError {
     /// The client that checks the fault failed.
     #[error(transparent)]
     Traffic(#[from] TrafficError),
-    /// A drain cannot evict a pod.
+    /// A drain cannot evict a pod, so the pod stays on its node. The text gives the reason.
     #[error("a drain does not come to its end: {0}")]
     Kept(String),
     /// The fault was requested, but its effect did not show in time.
@@ -109,26 +113,26 @@ async fn get_same_pod(target: &dyn Target, pod: &Value) -> Result<Option<Value>,
 pub async fn kill_container(
     target: &dyn Target,
     container: &ContainerRef,
-    how: Kill,
+    signal: Kill,
 ) -> Result<Process, FaultError> {
-    let before = target.process(container).await?;
-    target.kill(container, how).await?;
+    let old_process = target.process(container).await?;
+    target.kill(container, signal).await?;
 
     let awaited =
-        format!("another process in {container} than that of {}", rfc3339(before.started));
-    let poll = || poll_restart(target, container, &before);
+        format!("another process in {container} than that of {}", rfc3339(old_process.started));
+    let poll = || poll_restart(target, container, &old_process);
     Until::within(DEFAULT_GRACE_PERIOD + PROOF_TIMEOUT)
         .on(target.changes())
         .met(awaited, poll)
         .await?;
-    Ok(before)
+    Ok(old_process)
 }
 
-/// Returns `Ready` if the container runs a later process than `before`, or none.
+/// Returns `Ready` if the container runs no process, or one that started after `old_process`.
 async fn poll_restart(
     target: &dyn Target,
     container: &ContainerRef,
-    before: &Process,
+    old_process: &Process,
 ) -> Result<Look<()>, FaultError> {
     let current = match target.process(container).await {
         Ok(process) => process,
@@ -137,12 +141,13 @@ async fn poll_restart(
         Err(error) => return Err(error.into()),
     };
 
-    if current.restarts > before.restarts || current.started > before.started {
+    if current.restarts > old_process.restarts || current.started > old_process.started {
         return Ok(Look::Ready(()));
     }
     Ok(Look::NotYet(format!("restarts {}, started {}", current.restarts, rfc3339(current.started))))
 }
 
+/// Returns the pod's `terminationGracePeriodSeconds`, or Kubernetes' default.
 pub(crate) fn grace_period(pod: &Value) -> Duration {
     let seconds = pod["spec"]["terminationGracePeriodSeconds"].as_u64();
     seconds.map_or(DEFAULT_GRACE_PERIOD, Duration::from_secs)
@@ -155,11 +160,11 @@ pub(crate) async fn terminate_container(
     container: &ContainerRef,
     grace: Duration,
 ) -> Result<bool, FaultError> {
-    let before = target.process(container).await?;
+    let old_process = target.process(container).await?;
     target.kill(container, Kill::Term).await?;
 
     let awaited = format!("{container} to end by SIGTERM");
-    let poll = || poll_exit(target, container, &before);
+    let poll = || poll_exit(target, container, &old_process);
     match Until::within(grace).on(target.changes()).met(awaited, poll).await {
         Ok(()) => return Ok(false),
         // The grace period is over.
@@ -212,24 +217,25 @@ pub(crate) async fn require_node_faults(target: &dyn Target) -> Result<(), Targe
 pub(crate) fn unreachable_toleration(pod: &Value) -> Duration {
     let seconds = json::list(pod, "/spec/tolerations")
         .iter()
-        .filter(|entry| entry["key"] == "node.kubernetes.io/unreachable")
-        .find_map(|entry| entry["tolerationSeconds"].as_u64());
+        .filter(|toleration| toleration["key"] == "node.kubernetes.io/unreachable")
+        .find_map(|toleration| toleration["tolerationSeconds"].as_u64());
     seconds.map_or(DEFAULT_TOLERATION, Duration::from_secs)
 }
 
-/// Waits until the pods of a lost node are evicted, then force-deletes them, as an administrator
-/// would who knows that the node is off. An eviction may take the pod's toleration plus `slack`.
+/// Waits until the pods of a lost node are evicted, and then force-deletes them. An administrator
+/// would do the same, knowing that the node is off. An eviction may take as long as the pod
+/// tolerates an unreachable node, plus `margin`.
 pub(crate) async fn remove_pods_of_lost_node(
     target: &dyn Target,
     node: &str,
     namespace: &str,
-    slack: Duration,
+    margin: Duration,
 ) -> Result<(), FaultError> {
     let mut pods = target.list("Pod", Some(namespace)).await?;
     pods.retain(|pod| pod["spec"]["nodeName"] == node && controller_kind(pod) != Some("DaemonSet"));
 
     for pod in &pods {
-        let timeout = unreachable_toleration(pod) + slack;
+        let timeout = unreachable_toleration(pod) + margin;
         let awaited = format!("{} to be evicted from its lost node", key_of(pod));
         let poll = || poll_eviction(target, pod);
         match Until::within(timeout).on(target.changes()).met(awaited, poll).await {
@@ -326,6 +332,7 @@ pub async fn drain_node(
     let pods = target.list("Pod", None).await?;
     for pod in pods.iter().filter(|pod| pod["spec"]["nodeName"] == node) {
         match controller_kind(pod) {
+            // A drain leaves these pods alone. A pod that a Node owns is a static pod.
             Some("DaemonSet" | "Node") => {}
             Some(_) => {
                 evict(target, &key_of(pod), limit).await?;
@@ -344,7 +351,8 @@ pub async fn drain_node(
 async fn evict(target: &dyn Target, pod: &ObjectKey, timeout: Duration) -> Result<(), FaultError> {
     let retries = Until::within(timeout).every(EVICTION_RETRY_INTERVAL);
     match retries.met(format!("{pod} to be evicted"), || try_evict(target, pod)).await {
-        // If no request got an answer, nothing shows that the eviction is blocked.
+        // A timeout is `blind` if no request got an answer. Then nothing shows that the eviction is
+        // blocked.
         Err(FaultError::Unproved(timed_out)) if !timed_out.blind => {
             Err(FaultError::Kept(timed_out.to_string()))
         }
@@ -383,6 +391,7 @@ fn node_key(node: &str) -> ObjectKey {
 }
 
 fn is_ready(node: &Value) -> bool {
+    // True if the node has the condition `Ready` with the status `True`.
     json::holds(node, "Ready")
 }
 

@@ -1,7 +1,12 @@
-//! Keeps a workload from replacing its pods.
+//! Keeps a workload from replacing its pods, so that a stopped pod stays away until the test lets
+//! it return.
 //!
 //! The pod template is given the name of a scheduler that does not exist, so every new pod stays
-//! pending as a placeholder. No node is changed, so other scenarios can run at the same time.
+//! pending. Such a pod is called a placeholder here. No node is changed, so other scenarios can run
+//! at the same time.
+//!
+//! The waits use [`Until::met`], which repeats a poll until it returns [`Look::Ready`], or fails
+//! after a timeout.
 
 use super::{Deletion, FaultError, PROOF_TIMEOUT, delete_pod, key_of};
 use crate::{
@@ -11,6 +16,7 @@ use crate::{
 };
 use serde_json::{Value, json};
 
+/// The name of the scheduler that does not exist.
 const NO_SCHEDULER: &str = "redis-conformance-stopped";
 
 /// A workload whose new pods are not scheduled, with the settings that undo this.
@@ -24,7 +30,8 @@ pub(crate) struct Suspension {
     original_scheduler: Value,
 }
 
-/// Whether the pod only takes the place of a stopped one. Such a pod never runs.
+/// Whether the pod only takes the place of a stopped one. Such a pod never runs. Given a pod
+/// template, returns whether the template creates such pods.
 pub(crate) fn is_placeholder(pod: &Value) -> bool {
     pod["spec"]["schedulerName"] == NO_SCHEDULER
 }
@@ -91,8 +98,8 @@ pub(crate) async fn resume_replacement(
     let poll = || delete_next_placeholder(target, workload);
     Until::within(PROOF_TIMEOUT).on(target.changes()).met(awaited, poll).await?;
 
-    // Rollouts resume last. A rollout would delete the placeholders too, and we might then delete
-    // their successors.
+    // Rollouts resume last. A rollout would delete the placeholders too, and the loop above might
+    // then delete the real pods that replace them.
     patch_spec(target, workload, resume_patch).await
 }
 
@@ -111,8 +118,8 @@ async fn delete_next_placeholder(
     Ok(Look::NotYet(format!("{} was pending", key_of(pod))))
 }
 
-fn scheduler_patch(name: &Value) -> Value {
-    json!({ "template": { "spec": { "schedulerName": name } } })
+fn scheduler_patch(scheduler_name: &Value) -> Value {
+    json!({ "template": { "spec": { "schedulerName": scheduler_name } } })
 }
 
 async fn get_existing(target: &dyn Target, key: &ObjectKey) -> Result<Value, TargetError> {
@@ -121,8 +128,12 @@ async fn get_existing(target: &dyn Target, key: &ObjectKey) -> Result<Value, Tar
 
 /// Patches the object's `spec` and waits until its controller has seen the change. Until then the
 /// controller creates pods from the old `spec`.
-async fn patch_spec(target: &dyn Target, key: &ObjectKey, spec: &Value) -> Result<(), FaultError> {
-    let patched = target.patch(key, &json!({ "spec": spec })).await?;
+async fn patch_spec(
+    target: &dyn Target,
+    key: &ObjectKey,
+    spec_patch: &Value,
+) -> Result<(), FaultError> {
+    let patched = target.patch(key, &json!({ "spec": spec_patch })).await?;
     let generation = patched["metadata"]["generation"].as_u64();
 
     let awaited = format!("the controller of {key} to see its change");
@@ -130,6 +141,7 @@ async fn patch_spec(target: &dyn Target, key: &ObjectKey, spec: &Value) -> Resul
     Until::within(PROOF_TIMEOUT).on(target.changes()).met(awaited, poll).await
 }
 
+/// Returns `Ready` if the object's controller has seen this `generation` or a later one.
 async fn poll_observed_generation(
     target: &dyn Target,
     key: &ObjectKey,

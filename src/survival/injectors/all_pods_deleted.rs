@@ -1,4 +1,6 @@
 //! Injects the event `all-pods-deleted`: all Redis and Sentinel pods are deleted at once.
+//!
+//! For a Compose file, the event acts like `docker compose down` followed by `docker compose up`.
 
 use crate::survival::{
     Result,
@@ -6,8 +8,12 @@ use crate::survival::{
 };
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    let before = run.view();
-    run.order_removal(&before.members).await?;
-    run.inject_fault(RedisFaultKind::Delete, &before.members).await?;
-    Box::pin(run.form_again_after_down(&before)).await
+    let view_before = run.view();
+    let all_servers = &view_before.members;
+
+    run.order_removal(all_servers).await?;
+    run.inject_fault(RedisFaultKind::Delete, all_servers).await?;
+
+    // `docker compose up` also reruns the services that set up a Redis Cluster.
+    Box::pin(run.form_again_after_down(&view_before)).await
 }

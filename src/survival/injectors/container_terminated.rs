@@ -1,4 +1,6 @@
 //! Injects the event `container-terminated`: the Redis container gets SIGTERM and restarts.
+//!
+//! The victims are the servers that the event hits, usually the master of the workload under test.
 
 use crate::{
     manifest::Object,
@@ -10,7 +12,8 @@ use crate::{
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
     // Compose has two commands for this event, `restart` and `up --force-recreate`. If the data is
-    // in the container itself, the second one loses more, so that one is tested.
+    // in the container itself, recreating the container loses more. That worse case is tested, by
+    // deleting the pod gracefully.
     let workload = run.plan.set.get(&run.plan.redis.server.id.workload);
     if workload.is_some_and(Object::has_data_in_container) {
         run.begin_fault(&run.victims(), "is terminated");

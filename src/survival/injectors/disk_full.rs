@@ -1,7 +1,11 @@
 //! Injects the event `disk-full`.
 //!
-//! The event first measures whether a full data set and its rewrite fit into the claim. It then
-//! takes all free space away, records how Redis and its probes react, and gives the space back.
+//! The event first measures whether a full data set and its rewrite fit into the
+//! PersistentVolumeClaim. It then takes all free space away, records how Redis and its probes
+//! react, and gives the space back.
+//!
+//! The data budget limits the memory and disk space that the tests may use on this machine. If the
+//! full data set exceeds it, a smaller sample is written and the measurements are scaled up.
 
 use crate::{
     base::{wait, wait::Poll},
@@ -16,10 +20,10 @@ use crate::{
 };
 use std::{cell::Cell, time::Duration};
 
-/// The size of the volume after the space is given back.
+/// The size of the volume after the space is given back: 1 TiB.
 const AMPLE_BYTES: u64 = 1 << 40;
-/// The data budget that one byte of data costs. The files count too, because this volume is in
-/// memory.
+/// How many bytes of the data budget one byte of Redis data uses. The data files count too, because
+/// the test keeps this volume in memory.
 const COST_PER_BYTE: u64 = 5;
 /// How often the used space is read while Redis writes.
 const SAMPLING_INTERVAL: Duration = Duration::from_millis(10);
@@ -63,6 +67,7 @@ struct MasterDisk<'r> {
 enum FullDiskReaction {
     /// It refuses writes with this `MISCONF` error.
     Refuses(String),
+    /// It keeps accepting writes, although it cannot save them.
     Continues,
 }
 
@@ -73,20 +78,21 @@ impl MasterDisk<'_> {
         let sample_bytes = self.run.reserve_data_budget(data_bytes, COST_PER_BYTE).await?;
         self.volume.resize(scale(claim_bytes, sample_bytes, data_bytes))?;
 
-        // The sampling ends only if it fails.
-        let peak = Cell::new(0);
-        let sampling = wait::poll(SAMPLING_INTERVAL, async || {
-            peak.set(peak.get().max(self.volume.used()?));
-            Ok(Poll::Pending(peak.get().to_string(), Duration::ZERO))
+        // The used space is polled while Redis writes. This polling ends only if it fails.
+        let peak_bytes = Cell::new(0);
+        let usage_polling = wait::poll(SAMPLING_INTERVAL, async || {
+            peak_bytes.set(peak_bytes.get().max(self.volume.used()?));
+            Ok(Poll::Pending(peak_bytes.get().to_string(), Duration::ZERO))
         });
         let fits = tokio::select! {
             fits = self.holds_data_set(sample_bytes) => fits?,
-            failure = wait::watched(drop, sampling) => return failure,
+            // `drop` discards the progress reports of the polling.
+            failure = wait::watched(drop, usage_polling) => return failure,
         };
 
         self.run.measure(|capacity| {
             capacity.claim_bytes = Some(claim_bytes);
-            capacity.peak_disk_bytes = fits.then(|| capacity.at_full_size(peak.get()));
+            capacity.peak_disk_bytes = fits.then(|| capacity.at_full_size(peak_bytes.get()));
         });
         Ok(())
     }
@@ -99,8 +105,9 @@ impl MasterDisk<'_> {
             FillOutcome::Refused(reply) if !reply.starts_with("MISCONF") => {
                 return Err(SurvivalError::Undecided(format!("Redis refused data: {reply}")));
             }
-            filled => {
-                self.run.measure(|capacity| capacity.reply = filled.reply());
+            // Redis has exited, or refuses writes because it cannot write its files.
+            outcome => {
+                self.run.measure(|capacity| capacity.reply = outcome.reply());
                 return Ok(false);
             }
         }
@@ -116,16 +123,17 @@ impl MasterDisk<'_> {
     }
 
     /// Makes Redis save, and returns whether that succeeded.
-    async fn try_save(&self, save: SaveKind) -> Result<bool> {
-        let saved = self.run.save(&self.master, save, false).await?;
+    async fn try_save(&self, kind: SaveKind) -> Result<bool> {
+        let overwrites_keys = false;
+        let saved = self.run.save(&self.master, kind, overwrites_keys).await?;
         Ok(saved.is_some_and(|saved| saved.succeeded))
     }
 
-    /// Takes all free space until Redis has noticed. If the liveness probe then fails, the volume
-    /// stays full until the kubelet restarts Redis.
+    /// Takes all free space away until Redis has noticed, and returns how Redis reacts. If the
+    /// liveness probe then fails, the volume stays full until the kubelet restarts Redis.
     async fn keep_full(&self) -> Result<WhenFull> {
         let run = self.run;
-        self.volume.resize(0)?;
+        self.take_free_space()?;
         if !self.persistence.append_only && self.try_save(SaveKind::Snapshot).await? {
             return Err(SurvivalError::Undecided("Redis saved a snapshot on a full volume".into()));
         }
@@ -137,9 +145,11 @@ impl MasterDisk<'_> {
         let (when_full, reply) = match reaction {
             Some(FullDiskReaction::Refuses(reply)) => (WhenFull::Refuses, Some(reply)),
             Some(FullDiskReaction::Continues) => (WhenFull::Continues, None),
+            // The Redis process has exited.
             None => return Ok(WhenFull::Ends),
         };
 
+        // The volume stays full while the probes run, so each of their results counts.
         let probes = run.try_probes(&self.master, async || Ok(true)).await?;
         let fails_liveness = run.measure(|capacity| {
             capacity.reply = reply;
@@ -157,10 +167,11 @@ impl MasterDisk<'_> {
     /// Returns how the master reacts to the full volume, or `None` if that is not known yet.
     fn poll_reaction(&self, master: &Member) -> Result<Option<FullDiskReaction>> {
         // Redis deletes replaced files in the background, which frees space again.
-        self.volume.resize(0)?;
+        self.take_free_space()?;
 
         let Some(redis) = master.redis() else { return Ok(None) };
-        match &redis.refuses {
+        let write_error = &redis.refuses;
+        match write_error {
             Some(reply) if reply.starts_with("MISCONF") => {
                 Ok(Some(FullDiskReaction::Refuses(reply.clone())))
             }
@@ -168,6 +179,12 @@ impl MasterDisk<'_> {
             _ if self.persistence.append_only => Ok(None),
             _ => Ok(Some(FullDiskReaction::Continues)),
         }
+    }
+
+    /// Shrinks the volume to the size of its files. A volume is never resized to less than that.
+    fn take_free_space(&self) -> Result {
+        self.volume.resize(0)?;
+        Ok(())
     }
 
     async fn give_space_back(&self) -> Result {

@@ -1,6 +1,10 @@
 //! Injects the event `failover`: the master crashes twice, and then a master freezes. A replica
 //! should take over each time.
+//!
+//! A [`Member`] is one Redis or Sentinel container. A [`HealthView`] shows all members and their
+//! roles at one moment.
 
+use super::NO_STEADY_PERIOD_MS;
 use crate::survival::{
     Result,
     run::{RedisFaultKind, SurvivalRun},
@@ -8,7 +12,7 @@ use crate::survival::{
 };
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    if crash_twice(run).await? && run.recover(0).await? {
+    if crash_twice(run).await? && run.recover(NO_STEADY_PERIOD_MS).await? {
         freeze_master(run).await?;
     }
     Ok(())
@@ -17,7 +21,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 /// Crashes the master, and then its successor. The second crash reveals damage from the first one,
 /// such as dead Sentinels that still count. Returns whether both crashes led to a failover.
 pub(super) async fn crash_twice(run: &SurvivalRun) -> Result<bool> {
-    let has_recovered = crash_master(run).await? && run.recover(0).await?;
+    let has_recovered = crash_master(run).await? && run.recover(NO_STEADY_PERIOD_MS).await?;
     if has_recovered && replace_replica(run).await? {
         return crash_master(run).await;
     }
@@ -45,7 +49,7 @@ async fn crash_master(run: &SurvivalRun) -> Result<bool> {
     let is_promoted = run.await_election(&master).await?;
     if is_promoted {
         run.await_clients().await?;
-    } else if run.observation.borrow().faults.iter().all(|fault| fault.election.is_none()) {
+    } else if !has_recorded_election(run) {
         run.skip(format!(
             "{} restarted before its timeout, and this target cannot keep it away",
             master.pod
@@ -56,37 +60,43 @@ async fn crash_master(run: &SurvivalRun) -> Result<bool> {
     Ok(is_promoted)
 }
 
-/// Deletes a replica if the crashed master came back as a master. Returns whether the deployment is
-/// healthy afterwards.
+/// Whether any fault so far has kept a master down for long enough to test an election.
+fn has_recorded_election(run: &SurvivalRun) -> bool {
+    run.observation.borrow().faults.iter().any(|fault| fault.election.is_some())
+}
+
+/// Deletes a replica's pod if the crashed master came back as a master. Returns `false` if the
+/// deployment does not recover from that deletion.
 ///
-/// The new replica may follow the pod of the crashed master, although another pod is the master
-/// now. The second crash alone would reveal this only if the Sentinels happened not to promote the
-/// first master again.
+/// This looks for a defect: the new replica may follow the pod of the crashed master, although
+/// another pod is the master now. The second crash alone would reveal the defect only if the
+/// Sentinels happened not to promote the first master again.
 async fn replace_replica(run: &SurvivalRun) -> Result<bool> {
-    let before = run.observation.borrow().before.view.clone();
+    let view_before_event = run.observation.borrow().before.view.clone();
     let view = run.view();
-    let Some((replica, _)) = view.replicas().find(|(member, _)| has_process(&before, member))
+    let Some((replica, _)) =
+        view.replicas().find(|(member, _)| has_process(&view_before_event, member))
     else {
         return Ok(true);
     };
 
-    let applies = has_new_process_been_master(run, &before)
+    let needs_replacement = has_new_process_been_master(run, &view_before_event)
         && view.topology() == RedisTopology::Sentinel
         && !run.restarts_in_place(replica)?;
-    if !applies {
+    if !needs_replacement {
         return Ok(true);
     }
 
     let victims = run.members_in_pods_of(std::slice::from_ref(replica));
     run.inject_fault(RedisFaultKind::Delete, &victims).await?;
-    run.recover(0).await
+    run.recover(NO_STEADY_PERIOD_MS).await
 }
 
-/// Whether a process that started after `before` was a master in any recorded view.
-fn has_new_process_been_master(run: &SurvivalRun, before: &HealthView) -> bool {
+/// Whether a process that started after `earlier_view` was a master in any recorded view.
+fn has_new_process_been_master(run: &SurvivalRun, earlier_view: &HealthView) -> bool {
     let observation = run.observation.borrow();
     let mut masters = observation.views.iter().flat_map(HealthView::masters);
-    masters.any(|(master, _)| !has_process(before, master))
+    masters.any(|(master, _)| !has_process(earlier_view, master))
 }
 
 /// Whether the member's current process already ran in this view.

@@ -2,6 +2,9 @@
 //!
 //! The event fills the master to `maxmemory` or to its container's memory limit, and records how
 //! Redis reacts. If Redis survives, it then has to save while keys are overwritten.
+//!
+//! The data budget limits the memory and disk space that the tests may use on this machine. If a
+//! full Redis would exceed it, the event lowers `maxmemory` and writes a smaller sample.
 
 use crate::survival::{
     Result, SurvivalError, WhenFull,
@@ -10,7 +13,7 @@ use crate::survival::{
     view::Member,
 };
 
-/// The data budget that one byte of data costs.
+/// How many bytes of the data budget one byte of Redis data uses.
 const COST_PER_BYTE: u64 = 3;
 /// Filling gives up when the data exceeds the limit by a quarter, plus this margin.
 const OVERFILL_MARGIN_BYTES: u64 = 16 << 20;
@@ -40,11 +43,13 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
     run.begin_fault(std::slice::from_ref(&master), "is full");
     let when_full = fill_to_limit(run, &master, limit_bytes).await?;
-    if when_full == WhenFull::Ends {
+    let has_redis_exited = when_full == WhenFull::Ends;
+    if has_redis_exited {
         return Ok(());
     }
 
-    // A volatile policy refuses writes too, once it has evicted every key that expires.
+    // The save below needs a Redis that accepts writes. With a `volatile-*` policy, Redis refuses
+    // writes too, once it has evicted every key that expires.
     if when_full == WhenFull::Refuses || may_have_volatile_policy(run) {
         run.make_room(&master).await?;
     }
@@ -54,9 +59,9 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 /// Writes until Redis reaches a limit. Records and returns how Redis reacts.
 async fn fill_to_limit(run: &SurvivalRun, master: &Member, limit_bytes: u64) -> Result<WhenFull> {
     let max_bytes = limit_bytes + limit_bytes / 4 + OVERFILL_MARGIN_BYTES;
-    let filled = run.fill(master, max_bytes).await?;
+    let outcome = run.fill(master, max_bytes).await?;
 
-    let when_full = match &filled {
+    let when_full = match &outcome {
         FillOutcome::Evicting => WhenFull::Evicts,
         FillOutcome::Refused(reply) if reply.starts_with("OOM") => WhenFull::Refuses,
         FillOutcome::Ended => WhenFull::Ends,
@@ -73,7 +78,7 @@ async fn fill_to_limit(run: &SurvivalRun, master: &Member, limit_bytes: u64) -> 
 
     run.measure(|capacity| {
         capacity.when_full = Some(when_full);
-        capacity.reply = filled.reply();
+        capacity.reply = outcome.reply();
     });
     Ok(when_full)
 }
@@ -91,7 +96,7 @@ async fn save_under_load(run: &SurvivalRun, master: &Member) -> Result {
     let persistence = run.observation.borrow().shards[0].persistence.clone();
     // A replica that connects makes its master save too.
     let takes_snapshots = persistence.snapshots || run.view().replicas().next().is_some();
-    let save = if persistence.append_only {
+    let kind = if persistence.append_only {
         SaveKind::Rewrite
     } else if takes_snapshots {
         SaveKind::Snapshot
@@ -99,7 +104,8 @@ async fn save_under_load(run: &SurvivalRun, master: &Member) -> Result {
         return Ok(());
     };
 
-    let saved = run.save(master, save, true).await?;
+    let overwrites_keys = true;
+    let saved = run.save(master, kind, overwrites_keys).await?;
     let has_failed = saved.is_some_and(|saved| !saved.succeeded);
     run.measure(|capacity| capacity.save_failed = has_failed);
     Ok(())

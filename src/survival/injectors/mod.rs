@@ -1,5 +1,8 @@
 //! One file for each event. It injects the faults, with proof that they happened, and heals what
 //! does not heal by itself.
+//!
+//! An event is a kind of failure, such as `pod-deleted`. A fault is one action within an event,
+//! such as the deletion of one pod. Most events consist of a single fault.
 
 mod all_pods_deleted;
 mod container_killed;
@@ -19,6 +22,10 @@ mod rollout;
 mod upgrade;
 
 use super::{Event, run::FaultInjector};
+
+/// Makes a wait for recovery end as soon as the deployment is healthy. The roles of its servers do
+/// not have to stay the same for some time first.
+const NO_STEADY_PERIOD_MS: u64 = 0;
 
 /// Returns the function that injects all faults of the event.
 pub(crate) fn all_faults(event: Event) -> FaultInjector {

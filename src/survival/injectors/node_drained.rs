@@ -15,10 +15,12 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         }
         Ok(()) => run.await_rescheduling().await?,
         Err(SurvivalError::Fault(error)) => match *error {
+            // A pod cannot be evicted, for example because a disruption budget protects it.
             FaultError::Kept(reason) => run.skip(format!("its node cannot be drained: {reason}")),
             other => return Err(other.into()),
         },
         Err(error) => return Err(error),
     }
+    // Healing uncordons the node.
     run.heal().await
 }

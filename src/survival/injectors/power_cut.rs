@@ -1,7 +1,9 @@
 //! Injects the event `power-cut`: all nodes of the deployment lose power while clients write.
 //!
 //! Killing a process does not lose its unsynced writes, because they stay in the page cache. So the
-//! target watches each data volume, and drops the unsynced data once the processes have exited.
+//! target, which is the environment that runs the pods, watches the `fsync` calls on each data
+//! volume. It drops the unsynced data once the processes have exited. A [`Disk`] is the state of
+//! one watched volume.
 
 use crate::{
     base::{wait, wait::Poll},
@@ -17,12 +19,14 @@ use tokio::sync::watch::Receiver;
 
 /// How long clients write before the cut. This is longer than `appendfsync everysec` may lag.
 const WRITING_MS: u64 = 3000;
-/// Longer than the time between two syncs with `appendfsync everysec`.
+/// How long to wait for the next sync. This is longer than the time between two syncs with
+/// `appendfsync everysec`.
 const NEXT_SYNC_TIMEOUT: Duration = Duration::from_millis(1500);
-/// A longer wait for a write could lose more than `appendfsync everysec` allows.
+/// How long to wait for a write after the last sync. With a longer wait, the cut could lose more
+/// than `appendfsync everysec` allows.
 const NEXT_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The watched volumes of the Redis that keep their data on one.
+/// One watched volume for each Redis server that keeps its data on a volume.
 #[derive(Default)]
 struct WatchedDisks {
     all: Vec<Receiver<Disk>>,
@@ -56,6 +60,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     Ok(())
 }
 
+/// Starts to watch the data volume of each Redis among the `members`.
 async fn watch_disks(run: &SurvivalRun, members: &[Member]) -> Result<WatchedDisks> {
     let mut disks = WatchedDisks::default();
     for member in members {
@@ -63,7 +68,8 @@ async fn watch_disks(run: &SurvivalRun, members: &[Member]) -> Result<WatchedDis
         let Some(directory) = run.directory_on_volume(member).await? else { continue };
 
         let disk = run.target().watch_disk(&run.deployment.container(member), &directory).await?;
-        if redis.follows.is_none() {
+        let is_master = redis.follows.is_none();
+        if is_master {
             disks.of_masters.push(disk.clone());
         }
         disks.all.push(disk);
@@ -72,10 +78,10 @@ async fn watch_disks(run: &SurvivalRun, members: &[Member]) -> Result<WatchedDis
 }
 
 async fn let_clients_write(run: &SurvivalRun) -> Result {
-    let until = run.deployment.now_ms() + WRITING_MS;
+    let deadline_ms = run.deployment.now_ms() + WRITING_MS;
     run.watch(async |view| {
-        if view.at_ms < until {
-            return Ok(run.awaiting("clients to write", until));
+        if view.at_ms < deadline_ms {
+            return Ok(run.awaiting("clients to write", deadline_ms));
         }
         Ok(Poll::Ready(()))
     })
@@ -83,10 +89,10 @@ async fn let_clients_write(run: &SurvivalRun) -> Result {
 }
 
 /// Blocks all further syncs, and waits for the worst moment for a power cut. Stopping a node takes
-/// time, in which a sync would otherwise save everything.
+/// time. Without the block, a sync during that time would save everything.
 ///
-/// Returns whether the client is idle: Redis should go on acknowledging writes without a sync, but
-/// it has acknowledged none.
+/// Returns whether the client is idle: the settings let Redis acknowledge writes without a sync,
+/// but it has acknowledged none since the block.
 async fn block_syncs(
     run: &SurvivalRun,
     disks: &[Receiver<Disk>],
@@ -98,16 +104,17 @@ async fn block_syncs(
 
     let expects_writes =
         run.observation.borrow().shards.first().is_some_and(acknowledges_before_sync);
-    let client = if expects_writes { run.write_progress() } else { None };
-    let progress_at_block = client.as_ref().map(|client| *client.borrow());
+    let write_progress = if expects_writes { run.write_progress() } else { None };
+    let progress_at_block = write_progress.as_ref().map(|write_progress| *write_progress.borrow());
 
     run.during(await_next_sync(master_disks)).await?;
 
     if !disks.is_empty()
-        && let Some(client) = client
-        && let Some(before) = progress_at_block
+        && let Some(write_progress) = write_progress
+        && let Some(progress_at_block) = progress_at_block
     {
-        return Ok(!writes_again(client, &before).await);
+        let has_written = writes_again(write_progress, &progress_at_block).await;
+        return Ok(!has_written);
     }
     Ok(false)
 }
@@ -136,14 +143,16 @@ async fn await_blocked_sync(disk: &mut Receiver<Disk>) {
     _ = disk.wait_for(|disk| disk.is_held).await;
 }
 
-/// Waits briefly for more acknowledged writes than `before`, and returns whether there is one.
-async fn writes_again(mut client: Receiver<Progress>, before: &Progress) -> bool {
-    let next_write = client.wait_for(|progress| progress.acknowledged > before.acknowledged);
+/// Waits briefly for Redis to acknowledge more writes than `before` counts. Returns whether it did.
+async fn writes_again(mut write_progress: Receiver<Progress>, before: &Progress) -> bool {
+    let next_write =
+        write_progress.wait_for(|progress| progress.acknowledged > before.acknowledged);
     let result = wait::at_most(NEXT_WRITE_TIMEOUT, "a write after the last sync", next_write).await;
     matches!(result, Some(Ok(_)))
 }
 
-/// Fails if one of the members has restarted since its disk is watched.
+/// Fails if one of these Redis or Sentinel containers has restarted since the watch of its disk
+/// began.
 fn ensure_no_restart(run: &SurvivalRun, members: &[Member]) -> Result {
     let view = run.view();
     for member in members {
@@ -164,6 +173,7 @@ async fn record_dropped_data(run: &SurvivalRun, disks: &mut [Receiver<Disk>]) ->
     let mut slowest_sync = Duration::ZERO;
     for disk in disks {
         let state = await_final_state(disk, run.plan.start_timeout).await;
+        // `dropped` stays `None` until all processes on the volume have exited.
         match state.dropped.unwrap_or_else(|| Err("a process outlived its node".into())) {
             Ok(bytes) => dropped_bytes += bytes,
             Err(why) => {

@@ -1,7 +1,10 @@
 //! Injects the event `restart-at-capacity`: a pod is deleted while Redis holds a full data set.
 //!
 //! The event measures the CPU time of saving and of loading that data, so that the checks can
-//! compare them with the pod's grace period and with its probes.
+//! compare these times with the pod's grace period and with its probes.
+//!
+//! The data budget limits the memory and disk space that the tests may use on this machine. If the
+//! full data set exceeds it, a smaller sample is written and the measurements are scaled up.
 
 use crate::{
     base::wait::Poll,
@@ -16,9 +19,10 @@ use crate::{
     },
 };
 
-/// The data budget that one byte of data costs.
+/// How many bytes of the data budget one byte of Redis data uses.
 const COST_PER_BYTE: u64 = 3;
-/// The snapshot at shutdown cannot report its CPU time, so an earlier one of this size is timed.
+/// The size of the data at which a snapshot is timed. The snapshot that Redis takes at shutdown
+/// cannot report its CPU time, so this earlier one is measured instead.
 const TIMED_SNAPSHOT_BYTES: u64 = 64 << 20;
 /// The kubelet waits at least this long after SIGTERM.
 const MIN_GRACE_MS: u64 = 2000;
@@ -41,17 +45,18 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         );
         return Ok(());
     };
-    let bytes = run.reserve_data_budget(full_bytes, COST_PER_BYTE).await?;
+    let fill_bytes = run.reserve_data_budget(full_bytes, COST_PER_BYTE).await?;
 
     // Fill in two stages, and time a snapshot between them.
-    let mut is_running = fill(run, &master, bytes.min(TIMED_SNAPSHOT_BYTES)).await?;
+    let mut is_running = fill(run, &master, fill_bytes.min(TIMED_SNAPSHOT_BYTES)).await?;
     if is_running {
         if persistence.snapshots {
             time_snapshot(run, &master, full_bytes).await?;
         }
-        is_running = fill(run, &master, bytes).await?;
+        is_running = fill(run, &master, fill_bytes).await?;
     }
     if !is_running {
+        // Redis exited while it was filled, so the filling itself is recorded as the fault.
         run.begin_fault(std::slice::from_ref(&master), "is filled");
         return Ok(());
     }
@@ -72,7 +77,8 @@ async fn fill(run: &SurvivalRun, master: &Member, bytes: u64) -> Result<bool> {
 
 /// Takes a snapshot. Records its CPU time, scaled to `full_bytes`, and the pod's grace period.
 async fn time_snapshot(run: &SurvivalRun, master: &Member, full_bytes: u64) -> Result {
-    let saved = run.save(master, SaveKind::Snapshot, false).await?;
+    let overwrites_keys = false;
+    let saved = run.save(master, SaveKind::Snapshot, overwrites_keys).await?;
     let cpu_ms = saved.filter(|saved| saved.succeeded).map(|saved| saved.cpu_ms);
 
     let grace_period = fault::grace_period(&run.deployment.pod(master).json);
@@ -85,11 +91,11 @@ async fn time_snapshot(run: &SurvivalRun, master: &Member, full_bytes: u64) -> R
     Ok(())
 }
 
-/// Deletes one victim's pod, preferably the master's. Then follows its replacement until that has
-/// loaded the data or is restarted.
+/// Deletes one of the pods that the event may hit, preferably the master's. Then follows the new
+/// pod until its Redis has loaded the data or is restarted.
 async fn delete_and_watch_loading(run: &SurvivalRun, master: &Member) -> Result {
     let victims = run.victims();
-    let before = run.view();
+    let view_before = run.view();
     let master_as_victim = victims.iter().find(|victim| victim.uid == master.uid);
     let victim = master_as_victim.or(victims.first()).unwrap_or(master);
 
@@ -99,7 +105,7 @@ async fn delete_and_watch_loading(run: &SurvivalRun, master: &Member) -> Result 
     let mut loading = LoadingWatch {
         run,
         deleted: victim,
-        before: &before,
+        before: &view_before,
         total_keys: run.filled_keys(),
         loaded_keys: 0,
         progress: run.progress(),
@@ -112,43 +118,51 @@ async fn delete_and_watch_loading(run: &SurvivalRun, master: &Member) -> Result 
 struct LoadingWatch<'r> {
     run: &'r SurvivalRun,
     deleted: &'r Member,
-    /// The view before the deletion.
+    /// The state of all Redis and Sentinel containers before the deletion.
     before: &'r HealthView,
     total_keys: u64,
     /// The number of keys at the last measurement.
     loaded_keys: u64,
+    /// Tracks how far the new pod has come. The deadlines of the wait are derived from it.
     progress: WaitProgress,
 }
 
 impl LoadingWatch<'_> {
+    /// Takes the measurements that are possible in this `view`. Returns `Ready` when the new Redis
+    /// answers or has restarted, or when the time is up.
     async fn poll(&mut self, view: &HealthView) -> Result<Poll<()>> {
         let run = self.run;
         self.progress.record(view);
 
-        let Some(new) = view.members.iter().find(|member| self.is_replacement(member)) else {
-            let until = self.progress.advanced_ms + run.timeouts.slack / 2;
-            if view.at_ms < until {
-                return Ok(run.awaiting(format!("a pod to replace {}", self.deleted.pod), until));
+        let Some(replacement) = view.members.iter().find(|member| self.is_replacement(member))
+        else {
+            let deadline_ms = self.progress.advanced_ms + run.timeouts.slack / 2;
+            if view.at_ms < deadline_ms {
+                let awaited = format!("a pod to replace {}", self.deleted.pod);
+                return Ok(run.awaiting(awaited, deadline_ms));
             }
             return Ok(Poll::Ready(()));
         };
-        if new.restarts > 0 && new.last_exit.is_some() {
-            run.measure(|capacity| capacity.exit.clone_from(&new.last_exit));
+        if replacement.restarts > 0 && replacement.last_exit.is_some() {
+            run.measure(|capacity| capacity.exit.clone_from(&replacement.last_exit));
             return Ok(Poll::Ready(()));
         }
 
-        let is_loading = matches!(&new.state, MemberState::Silent(why) if why.contains("LOADING"));
-        if is_loading || new.answers() {
-            self.record_load_time(new).await?;
-            record_probes(run, new).await?;
+        let is_loading =
+            matches!(&replacement.state, MemberState::Silent(why) if why.contains("LOADING"));
+        if is_loading || replacement.answers() {
+            self.record_load_time(replacement).await?;
+            record_probes(run, replacement).await?;
         }
 
-        let until = self.progress.member_deadline(new, &run.timeouts);
-        if new.answers() || view.at_ms > until {
+        let deadline_ms = self.progress.member_deadline(replacement, &run.timeouts);
+        if replacement.answers() || view.at_ms > deadline_ms {
             return Ok(Poll::Ready(()));
         }
-        // Polls slow down while the text stays the same, so it includes the number of keys.
-        Ok(run.awaiting(format!("{} to load: {} keys", new.pod, self.loaded_keys), until))
+        // Polling slows down while this message stays the same. The number of keys makes the
+        // message change, and so keeps the polls frequent.
+        let awaited = format!("{} to load: {} keys", replacement.pod, self.loaded_keys);
+        Ok(run.awaiting(awaited, deadline_ms))
     }
 
     fn is_replacement(&self, member: &Member) -> bool {
@@ -169,7 +183,9 @@ impl LoadingWatch<'_> {
         }
         self.loaded_keys = keys;
 
-        let cpu_ms = scale(info.cpu_ms(""), self.total_keys.max(keys), keys);
+        // The empty suffix selects the CPU time of Redis itself, without its child processes.
+        let cpu_ms_so_far = info.cpu_ms("");
+        let cpu_ms = scale(cpu_ms_so_far, self.total_keys.max(keys), keys);
         self.run.measure(|capacity| capacity.load_cpu_ms = Some(capacity.at_full_size(cpu_ms)));
         Ok(())
     }

@@ -1,6 +1,10 @@
-//! Injects the event `rollout`. It restarts the workload of Redis first, and then those of the
-//! Sentinels that have workloads of their own.
+//! Injects the event `rollout`, as `kubectl rollout restart` does. It restarts the workload of
+//! Redis first, and then the workloads that run only Sentinels.
+//!
+//! A [`Member`] is one running Redis or Sentinel container. A server is such a container as the
+//! manifests declare it.
 
+use super::NO_STEADY_PERIOD_MS;
 use crate::{
     manifest::ObjectKey,
     survival::{Result, fault, fault::Deletion, run::SurvivalRun, view::Member},
@@ -8,6 +12,7 @@ use crate::{
 use std::collections::BTreeSet;
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
+    // The first server is the Redis under test.
     let redis = &run.deployment.servers[0];
     let workload = &redis.role.id.workload;
     if !has_rollout(workload) {
@@ -21,7 +26,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let has_finished = restart(run, &BTreeSet::from([workload]), &old_members, &is_redis).await?;
 
     let sentinels = sentinel_workloads(run);
-    if has_finished && !sentinels.is_empty() && run.recover(0).await? {
+    if has_finished && !sentinels.is_empty() && run.recover(NO_STEADY_PERIOD_MS).await? {
         restart_sentinels(run, &sentinels).await?;
     }
     Ok(())
@@ -36,7 +41,7 @@ fn sentinel_workloads(run: &SurvivalRun) -> BTreeSet<&ObjectKey> {
     let mut workloads = BTreeSet::new();
     for server in &run.deployment.servers {
         let workload = &server.role.id.workload;
-        // Sentinels that never ran have a finding already.
+        // Sentinels that never ran are left out, because their failure is reported already.
         if has_rollout(workload) && !runs_redis(run, workload) && !was_down(run, workload) {
             workloads.insert(workload);
         }
@@ -78,7 +83,7 @@ async fn restart(
     old_members: &[Member],
     is_in_workloads: &dyn Fn(&Member) -> bool,
 ) -> Result<bool> {
-    // An operator would revert a change of the template.
+    // `restart_workload` changes the pod template, and an operator would revert that change.
     let has_operator = run.plan.operator_resource().is_some();
     let mut has_on_delete_strategy = false;
     if !has_operator {
@@ -87,21 +92,22 @@ async fn restart(
         }
     }
 
-    // A pod with a blocked sidecar never becomes ready, so its controller would not continue.
+    // A pod with a sidecar that cannot start never becomes ready, so its controller would not
+    // continue the rollout.
     let has_blocked_sidecar = old_members.iter().any(|member| member.blocked_sidecar.is_some());
     if has_operator || has_on_delete_strategy || has_blocked_sidecar {
         return delete_one_by_one(run, old_members).await;
     }
 
-    let Some(stuck) = run.await_rollout(old_members, is_in_workloads).await? else {
+    let Some(stuck_rollout) = run.await_rollout(old_members, is_in_workloads).await? else {
         return Ok(true);
     };
-    if stuck.all_old_pods_serve && stuck.lacks_node {
+    if stuck_rollout.all_old_pods_serve && stuck_rollout.lacks_node {
         run.skip("no node can take the new pod, and the old pods keep serving".into());
-    } else if stuck.all_old_pods_serve {
+    } else if stuck_rollout.all_old_pods_serve {
         run.observation.borrow_mut().old_pods_serve = true;
     }
-    run.observation.borrow_mut().stuck_rollout = Some(stuck.reason);
+    run.observation.borrow_mut().stuck_rollout = Some(stuck_rollout.reason);
     Ok(false)
 }
 
@@ -110,7 +116,7 @@ async fn restart(
 async fn delete_one_by_one(run: &SurvivalRun, members: &[Member]) -> Result<bool> {
     for member in members.iter().rev() {
         run.delete(std::slice::from_ref(member), Deletion::InOrder).await?;
-        if !run.recover(0).await? {
+        if !run.recover(NO_STEADY_PERIOD_MS).await? {
             return Ok(false);
         }
     }

@@ -3,7 +3,7 @@
 use crate::survival::{Result, SurvivalError, run::SurvivalRun};
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    let plan = run.next.take().ok_or_else(|| {
+    let new_plan = run.next.take().ok_or_else(|| {
         SurvivalError::Undecided("this step needs: Given Redis runs with only what it needs".into())
     })?;
     run.add_samples().await?;
@@ -11,5 +11,5 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let redis_members: Vec<_> =
         run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
     run.begin_fault(&redis_members, "gets the new manifests");
-    run.upgrade(plan).await
+    run.upgrade(new_plan).await
 }

@@ -1,5 +1,6 @@
 //! Reads two things from a running container that its manifests may not show: the server's port,
-//! and files that are generated at the start. Both are read with shell scripts.
+//! and files that are generated at the start. Both are needed to log in to the server, and both are
+//! read with shell scripts.
 
 use crate::{
     base::wait::at_most,
@@ -11,11 +12,13 @@ use tokio::io::AsyncReadExt as _;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_OUTPUT_BYTES: u64 = 4 << 20;
-/// Prints the command line of each process, one per line.
+/// A script that prints the command line of each process, one per line. Redis replaces its own
+/// command line with a title that shows its port.
 const PRINT_TITLES: &str =
     r"for p in /proc/[0-9]*/cmdline; do tr '\0' ' ' < $p; echo; done 2>/dev/null";
-/// Prints the path and the content of each file, both terminated by a NUL byte. An argument is a
-/// file or a directory.
+/// A script that prints the path and the content of each file, both terminated by a NUL byte. Each
+/// argument is a file or a directory. Of a directory, only the config, ACL and PEM files are
+/// printed. A file is cut off after 256 KiB.
 const PRINT_FILES: &str = r#"for p in "$@"; do for f in "$p" "$p"/*.conf "$p"/*.acl "$p"/*.crt "$p"/*.key "$p"/*.pem; do
 if [ -f "$f" ]; then printf '%s\000' "$f"; head -c 262144 "$f" | tr -d '\000'; printf '\000'; fi; done; done 2>/dev/null"#;
 
@@ -45,7 +48,8 @@ async fn read_stdout(
     container: &ContainerRef,
     command: &[&str],
 ) -> anyhow::Result<String> {
-    // `exec` would put the output into the evidence before the redactor knows the secrets in it.
+    // `Target::exec` is not used, because it records the output in the run's evidence. The secrets
+    // in this output are not yet known to the redactor, so they would not be masked there.
     let mut attached = target.attach(container, command).await?;
 
     let mut bytes = Vec::new();

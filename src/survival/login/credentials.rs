@@ -1,4 +1,7 @@
 //! Collects user names, passwords and key patterns, and orders the logins that are worth trying.
+//!
+//! The manifests often do not say which password belongs to which user. The test's client therefore
+//! tries the likely combinations against the Redis that the test has started.
 
 use crate::{
     base::{
@@ -25,7 +28,7 @@ pub(super) struct Credential {
     pub(super) password: Option<Secret>,
 }
 
-/// A value that may be a password, of an unknown user.
+/// A value that may be a password. Its user is not known.
 #[derive(Clone)]
 struct PasswordCandidate {
     /// The name of the variable or the Secret key that holds the value.
@@ -36,7 +39,7 @@ struct PasswordCandidate {
 /// The users, passwords and key prefixes found for a server. Each list has the most likely first.
 #[derive(Clone, Default)]
 pub(super) struct Credentials {
-    /// Logins whose user and password were written together.
+    /// The logins whose user and password were found together, such as in one URL or ACL line.
     pairs: Vec<Credential>,
     candidates: Vec<PasswordCandidate>,
     /// Users named in ACL rules, or in a login without a password.
@@ -48,7 +51,8 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    /// Adds a login. A user without a password is tried with every password that is found.
+    /// Adds a login. A user without a password is tried with every password that is found. If both
+    /// are `None`, the client also tries not to log in at all.
     pub(super) fn add_login(&mut self, user: Option<&str>, password: Option<&str>) {
         match (user, password) {
             (user, Some(password)) => {
@@ -72,7 +76,8 @@ impl Credentials {
 
             for rule in words {
                 if let Some(password) = password_in_rule(rule) {
-                    let is_unexpanded_variable = line.open && password.contains('$');
+                    let depends_on_runtime = line.open;
+                    let is_unexpanded_variable = depends_on_runtime && password.contains('$');
                     if !is_unexpanded_variable {
                         self.add_login(Some(user), Some(password));
                     }
@@ -84,7 +89,7 @@ impl Credentials {
     }
 
     /// Adds the values of a setting as passwords of `user`, from the last line to the first. Skips
-    /// lines whose value only the running container knows.
+    /// the lines that are `open`, which means that only the running container knows their value.
     fn add_password_setting(&mut self, config: &Config, setting: &str, user: Option<&str>) {
         for line in config.settings(setting).iter().rev().filter(|line| !line.open) {
             for password in &line.values {
@@ -93,8 +98,8 @@ impl Credentials {
         }
     }
 
-    /// Adds a variable or an entry of a Secret. Its value may be a URL, a user name, a password or
-    /// a whole file.
+    /// Adds an environment variable or an entry of a Secret. Its value may be a URL, a user name, a
+    /// password or a whole file. `is_secret` says whether the value comes from a Secret.
     pub(super) fn add_value(&mut self, name: &str, value: &str, is_secret: bool) {
         let words = value.split(|letter: char| letter.is_whitespace() || "\"'".contains(letter));
         for url in words.filter_map(login_in_url) {
@@ -162,7 +167,8 @@ impl PasswordCandidate {
         users.iter().map(move |user| credential(user, &self.password))
     }
 
-    /// Takes the user from the name: `app` for a key `app` or `app-password`.
+    /// Guesses the user from the name of the variable or Secret key: `app` for `app` or
+    /// `app-password`.
     fn with_name_as_user(&self) -> Credential {
         credential(self.name.trim_end_matches("-password"), &self.password)
     }
@@ -181,8 +187,9 @@ fn password_in_rule(rule: &str) -> Option<&str> {
 /// Returns a prefix of keys that an ACL rule allows: `app:` for `~app:*` or `%RW~app:*`.
 fn key_prefix_in_rule(rule: &str) -> Option<String> {
     let (_permissions, pattern) = rule.split_once('~')?;
-    // The last rule of a selector ends with a parenthesis.
+    // In an ACL selector such as `(+set ~app:*)`, the last rule ends with a parenthesis.
     let prefix = pattern.trim_end_matches(')').strip_suffix('*')?;
+    // Any letter matches the wildcards that remain.
     Some(prefix.replace(['*', '?'], "x"))
 }
 

@@ -1,5 +1,9 @@
-//! Gathers the passwords, certificates and renamed commands that a login may need. They come from
-//! the config file, the manifests, the live Secrets and ConfigMaps, and the container's files.
+//! Gathers the passwords, certificates and renamed commands that the test's client may need to log
+//! in to a Redis or Sentinel.
+//!
+//! They come from this tool's own config file, the manifests, the live Secrets and ConfigMaps, and
+//! the container's files. "The config file" always means this tool's file here. The type [`Config`]
+//! is the configuration of Redis.
 
 use super::{
     container,
@@ -79,20 +83,26 @@ impl LoginMaterial {
 
     /// Adds the server's settings, and the variables, arguments and Secrets that the manifests give
     /// to its pod, to the applications and to the other servers.
-    pub(super) fn add_manifests(&mut self, set: &ManifestSet, roles: &Roles, server: &Server) {
+    pub(super) fn add_manifests(
+        &mut self,
+        manifests: &ManifestSet,
+        roles: &Roles,
+        server: &Server,
+    ) {
+        // The server may need neither a user nor a password.
         self.credentials.add_login(None, None);
         self.credentials.add_config(&server.config);
         self.add_renames(&server.config);
 
         for key in related_workloads(roles, server) {
-            let Some(workload) = set.get(key).and_then(Workload::of) else { continue };
+            let Some(workload) = manifests.get(key).and_then(Workload::of) else { continue };
             for container in workload.containers() {
                 let id = ContainerId {
                     workload: key.clone(),
                     pointer: container.pointer.clone(),
                     ..server.id.clone()
                 };
-                self.add_container(set, &container, &id);
+                self.add_container(manifests, &container, &id);
                 if id == server.id {
                     self.add_mounts(&container);
                 }
@@ -101,15 +111,25 @@ impl LoginMaterial {
     }
 
     /// Adds the container's variables, its arguments and the passwords that it is given.
-    fn add_container(&mut self, set: &ManifestSet, container: &Container<'_>, id: &ContainerId) {
-        for variable in set.environment(container) {
+    fn add_container(
+        &mut self,
+        manifests: &ManifestSet,
+        container: &Container<'_>,
+        id: &ContainerId,
+    ) {
+        // The values that come from Secrets are added as such by the last loop.
+        let is_secret = false;
+        for variable in manifests.environment(container) {
             let value = variable.value.as_deref().unwrap_or_default();
-            self.credentials.add_value(&variable.name, value, false);
+            self.credentials.add_value(&variable.name, value, is_secret);
         }
-        for (_, word) in container.items("command").chain(container.items("args")) {
-            self.credentials.add_value("", word.as_str().unwrap_or_default(), false);
+
+        let no_name = "";
+        for (_pointer, word) in container.items("command").chain(container.items("args")) {
+            self.credentials.add_value(no_name, word.as_str().unwrap_or_default(), is_secret);
         }
-        for password in set.passwords_of(id) {
+
+        for password in manifests.passwords_of(id) {
             if let (Some((source, name)), Some(value)) = (&password.source, &password.value) {
                 self.credentials.add_value(name, value, source.kind == "Secret");
             }
@@ -136,21 +156,22 @@ impl LoginMaterial {
         for (path, text) in &pod_files {
             let file_config = Config::from_text(text);
             self.credentials.add_config(&file_config);
-            // A password from a file that Redis never reads costs one attempt, but a rename from it
-            // would break the command.
+            // Redis may never read this file. Trying a password from such a file costs only one
+            // attempt, but using a command's new name from it would make that command fail.
             if config_files(config).any(|used| used == path.as_str()) {
                 self.add_renames(&file_config);
             }
         }
 
-        let mut stored = read_secrets(target, &container.namespace).await?;
-        for (key, value) in stored.iter().flatten() {
-            self.credentials.add_value(key, value, true);
+        let mut object_entries = read_secrets(target, &container.namespace).await?;
+        let is_secret = true;
+        for (key, value) in object_entries.iter().flatten() {
+            self.credentials.add_value(key, value, is_secret);
         }
         let config_maps = list::<v1::ConfigMap>(target, &container.namespace).await?;
-        stored.extend(config_maps.into_iter().filter_map(|config_map| config_map.data));
+        object_entries.extend(config_maps.into_iter().filter_map(|config_map| config_map.data));
 
-        self.add_certificates(&stored, &pod_files);
+        self.add_certificates(&object_entries, &pod_files);
         for certificate in &self.client_certificates {
             redactor.secret(certificate.key.expose().as_bytes());
         }
@@ -169,7 +190,7 @@ impl LoginMaterial {
         paths.extend(self.mounts.iter().map(String::as_str));
         let mut contents = container::read_container_files(target, container, &paths).await;
 
-        // The files in the container may name further ones.
+        // The files that were just read may name more files, such as an `aclfile`.
         let configs: Vec<Config> = contents.values().map(|text| Config::from_text(text)).collect();
         let mut unread: Vec<&str> = configs.iter().flat_map(named_files).collect();
         unread.retain(|path| !contents.contains_key(*path));
@@ -179,6 +200,8 @@ impl LoginMaterial {
         contents
     }
 
+    /// Records the new command names from `rename-command`. Skips the lines that are `open`, which
+    /// means that only the running container knows their value.
     fn add_renames(&mut self, config: &Config) {
         for line in config.settings("rename-command").iter().filter(|line| !line.open) {
             let mut words = line.values.iter().flat_map(|value| value.split_whitespace());
@@ -189,16 +212,20 @@ impl LoginMaterial {
         }
     }
 
-    /// Trusts every certificate in the Secrets and ConfigMaps (`stored`) and in the pod. Also pairs
-    /// each one with each key from the same source, as a possible client certificate.
-    fn add_certificates(&mut self, stored: &[FileContents], pod_files: &FileContents) {
-        let generates_key =
-            pod_files.values().any(|text| text.contains(PRIVATE_KEY) && !is_stored(text, stored));
-        self.is_unverifiable = self.trusted_certificates.is_empty() && generates_key;
+    /// Trusts every certificate in the Secrets and ConfigMaps (`object_entries`) and in the pod.
+    /// Also pairs each certificate with each key from the same source, as a possible client
+    /// certificate.
+    fn add_certificates(&mut self, object_entries: &[FileContents], pod_files: &FileContents) {
+        let pod_generates_key = pod_files
+            .values()
+            .any(|text| text.contains(PRIVATE_KEY) && !is_stored(text, object_entries));
+        self.is_unverifiable = self.trusted_certificates.is_empty() && pod_generates_key;
 
-        let mut pairs = Vec::new();
-        for source in stored.iter().chain([pod_files]) {
-            for (name, chain) in source.iter().filter(|(_, text)| text.contains(CERTIFICATE)) {
+        let mut ranked_pairs = Vec::new();
+        for source in object_entries.iter().chain([pod_files]) {
+            for (certificate_name, chain) in
+                source.iter().filter(|(_, text)| text.contains(CERTIFICATE))
+            {
                 self.trusted_certificates.extend(certificates_in(chain));
 
                 for (key_name, key) in source.iter().filter(|(_, text)| text.contains(PRIVATE_KEY))
@@ -207,13 +234,13 @@ impl LoginMaterial {
                         chain: chain.as_str().into(),
                         key: key.as_str().into(),
                     };
-                    pairs.push((CertificateRank::new(name, key_name), pair));
+                    ranked_pairs.push((CertificateRank::new(certificate_name, key_name), pair));
                 }
             }
         }
 
-        pairs.sort_by_key(|(rank, _)| *rank);
-        self.client_certificates.extend(pairs.into_iter().map(|(_, pair)| pair));
+        ranked_pairs.sort_by_key(|(rank, _)| *rank);
+        self.client_certificates.extend(ranked_pairs.into_iter().map(|(_, pair)| pair));
     }
 
     /// Returns an endpoint without TLS or credentials.
@@ -286,8 +313,8 @@ fn certificates_in(pem: &str) -> Vec<String> {
 }
 
 /// Whether a Secret or ConfigMap has an entry with this text.
-fn is_stored(text: &str, stored: &[FileContents]) -> bool {
-    stored.iter().flatten().any(|(_, entry)| entry.trim() == text.trim())
+fn is_stored(text: &str, object_entries: &[FileContents]) -> bool {
+    object_entries.iter().flatten().any(|(_, entry)| entry.trim() == text.trim())
 }
 
 /// Reads the password that the config file names. A variable takes precedence over a file.
@@ -328,6 +355,7 @@ fn named_files(config: &Config) -> impl Iterator<Item = &str> {
     FILE_SETTINGS.iter().filter_map(|name| config.value(name)).chain(missing_files(config))
 }
 
+/// Returns the files that Redis is asked to read, and that the manifests do not contain.
 fn missing_files(config: &Config) -> impl Iterator<Item = &str> {
     config.missing.iter().map(|(path, _)| path.as_str())
 }
@@ -344,8 +372,8 @@ async fn read_secrets(
 
 fn text_entries(secret: v1::Secret) -> FileContents {
     let mut entries = FileContents::new();
-    for (key, bytes) in secret.data.unwrap_or_default() {
-        if let Ok(text) = String::from_utf8(bytes.0) {
+    for (key, value) in secret.data.unwrap_or_default() {
+        if let Ok(text) = String::from_utf8(value.0) {
             entries.insert(key, text);
         }
     }

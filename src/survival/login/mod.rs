@@ -2,8 +2,12 @@
 //! commands.
 //!
 //! The manifests often do not state the login outright. So [`ServerAccess`] collects candidates
-//! from the config file, the manifests, the Secrets and the container, tries them against a running
-//! pod, and remembers the one that works.
+//! from this tool's config file, the manifests, the Secrets and the container. It tries them
+//! against a running pod, and remembers the one that works.
+//!
+//! A server is a Redis or Sentinel container as the manifests declare it, so it may have several
+//! pods. During an upgrade, its old pods may still need the login of the previous manifests. That
+//! is called the earlier login.
 
 mod container;
 mod credentials;
@@ -30,8 +34,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A refusal is final if an attempt that starts this much later is refused too. A crashing server
-/// closes connections just as a TLS server does, and a hook may still be creating users.
+/// A refusal is final only if an attempt that starts this much later is refused too. The first
+/// refusal may mislead: a crashing server closes connections just as a TLS server does, and a hook
+/// may still be creating users.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 
 /// The result of one attempt to log in.
@@ -52,7 +57,8 @@ pub(crate) struct ServerAccess {
     server: Server,
     is_sentinel: bool,
     redactor: Redactor,
-    /// The data that is known before a pod runs, or why the config file's login cannot be read.
+    /// The candidate passwords and certificates that are known before a pod runs. The error says
+    /// why the login in the config file cannot be read.
     material: Result<LoginMaterial, String>,
     /// The first login that worked at any pod.
     granted: OnceCell<GrantedLogin>,
@@ -104,7 +110,7 @@ impl RefusalCause {
 impl ServerAccess {
     /// Reads the config file's logins and the manifests.
     pub(crate) fn new(
-        set: &Arc<ManifestSet>,
+        manifests: &Arc<ManifestSet>,
         roles: &Roles,
         server: &Server,
         is_sentinel: bool,
@@ -113,18 +119,18 @@ impl ServerAccess {
     ) -> Self {
         let workload = &server.id.workload;
         let mut material = LoginMaterial::default();
-        let configured = config
+        let client_result = config
             .clients
             .iter()
             .filter(|client| client.is_for(&workload.kind, &workload.namespace, &workload.name))
             .try_for_each(|client| material.add_client(client, redactor));
-        material.add_manifests(set, roles, server);
+        material.add_manifests(manifests, roles, server);
 
         Self {
             server: server.clone(),
             is_sentinel,
             redactor: redactor.clone(),
-            material: configured.map(|()| material),
+            material: client_result.map(|()| material),
             granted: OnceCell::new(),
             earlier: RefCell::default(),
             refusing_since: RefCell::default(),
@@ -297,21 +303,22 @@ impl ServerAccess {
         let config = &self.server.config;
         let server = if self.is_sentinel { "Sentinel" } else { "Redis" };
 
+        // The password may be computed when the container starts, so that the manifests lack it.
         if cause == RefusalCause::Credentials
-            && let Some(unknown) = config.unknown("requirepass")
+            && let Some(unknown_password) = config.unknown("requirepass")
         {
             return format!(
                 "{server} asks for a password that its start decides on: {} ({})",
-                unknown.why, unknown.place
+                unknown_password.why, unknown_password.place
             );
         }
 
         let setting = cause.redis_settings().iter().find_map(|name| config.setting(name));
-        let place = setting.map_or(&self.server.id.place, |setting| &setting.place);
-        format!("the client cannot log in to {server}: {why} ({place})")
+        let location = setting.map_or(&self.server.id.place, |setting| &setting.place);
+        format!("the client cannot log in to {server}: {why} ({location})")
     }
 
-    /// Finds the port, then the transport, and then the user and password.
+    /// Finds the port, then the transport (plain text or TLS), and then the user and password.
     async fn try_candidates(
         &self,
         target: &dyn Target,
@@ -322,7 +329,8 @@ impl ServerAccess {
     ) -> Result<GrantedLogin, LoginFailure> {
         let port = self.find_port(target, container).await;
 
-        // Plain text comes first only where it is expected: a TLS server logs an error for it.
+        // Plain text is tried first only if TLS is not expected, because a TLS server logs an error
+        // for each plain-text connection.
         let is_plain = !port.expects_tls
             && accepts_transport(client, &material.plain_endpoint(host, port.number)).await?;
 
@@ -342,6 +350,7 @@ impl ServerAccess {
     /// Returns the port for clients. An entry point or a script may choose another port than the
     /// manifests suggest, so an uncertain port is checked against the process title.
     async fn find_port(&self, target: &dyn Target, container: &ContainerRef) -> ClientPort {
+        // This is the port that the manifests lead clients to, with its TLS settings if it has any.
         let (number, tls) = self.server.entrance();
         let declared = ClientPort { number, expects_tls: tls.is_some() };
 
@@ -354,9 +363,10 @@ impl ServerAccess {
         }
 
         match listening_port(target, container, self.is_sentinel).await {
-            // If a server has both ports, its title shows the plain one.
-            Some(in_title) if in_title != number && in_title != self.server.port => {
-                ClientPort { number: in_title, expects_tls: false }
+            // If a server has a plain port and a TLS port, its title shows the plain one. So only a
+            // port that the manifests do not mention at all replaces the declared one.
+            Some(port_in_title) if port_in_title != number && port_in_title != self.server.port => {
+                ClientPort { number: port_in_title, expects_tls: false }
             }
             _ => declared,
         }
@@ -379,6 +389,8 @@ impl ServerAccess {
             }
         }
 
+        // A login is restricted if it works, but may not run every command that inspects the
+        // server.
         let mut restricted = Vec::new();
         let mut rejections = Vec::new();
         for Credential { username, password } in logins {

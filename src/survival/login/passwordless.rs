@@ -6,8 +6,8 @@ use crate::{
     survival::{
         replies,
         traffic::{
-            Answer, Client, Endpoint, Limits, NOBODYS, Reply, Secret, TrafficError, Value,
-            was_not_sent,
+            Answer, Client, Endpoint, Limits, NOBODYS as UNUSED_KEY, Reply, Secret, TrafficError,
+            Value, was_not_sent,
         },
     },
 };
@@ -54,7 +54,7 @@ impl UnauthenticatedAccess {
         match error.split(' ').next().unwrap_or_default() {
             "NOAUTH" | "WRONGPASS" | "DENIED" => Self::Refused,
             "ERR" if error.contains("invalid password") => Self::Refused,
-            // Only this key is refused. Such a user may have others, or run FLUSHALL.
+            // Only this key is forbidden. The user may have access to other keys, or run FLUSHALL.
             "NOPERM" if error.contains("permissions to access") => Self::UsesKeys,
             "NOPERM" => Self::Restricted,
             code if ERRORS_AFTER_LOGIN.contains(&code) => Self::UsesKeys,
@@ -63,13 +63,13 @@ impl UnauthenticatedAccess {
     }
 }
 
-/// An ACL user that may need no password. The default value stands for a client that does not log
-/// in.
+/// An ACL user that may need no password. `PasswordlessUser::default()` stands for a client that
+/// does not log in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PasswordlessUser {
     /// `None` for the user `default`.
     pub(crate) user: Option<String>,
-    /// A key that the user's first key pattern allows.
+    /// A key that matches the user's first key pattern; `None` if the user has no pattern.
     key: Option<String>,
 }
 
@@ -85,7 +85,7 @@ impl PasswordlessUser {
         let pattern = rules.iter().copied().find_map(key_pattern);
         Some(Self {
             user: (*name != DEFAULT_USER).then(|| (*name).to_owned()),
-            key: pattern.map(|pattern| pattern.replace('*', NOBODYS)),
+            key: pattern.map(|pattern| pattern.replace('*', UNUSED_KEY)),
         })
     }
 
@@ -113,12 +113,12 @@ impl PasswordlessUser {
             password: password.map(Secret::from),
             ..endpoint.clone()
         };
-        let key = self.key.as_deref().unwrap_or(NOBODYS);
+        let key = self.key.as_deref().unwrap_or(UNUSED_KEY);
 
         let read = client.command(&endpoint, &["GET", key]).await?;
         let read_access = UnauthenticatedAccess::from_answer(read.answer);
         // A pattern without a wildcard names a real key, which must not be overwritten.
-        let may_be_real_key = !key.contains(NOBODYS);
+        let may_be_real_key = !key.contains(UNUSED_KEY);
         if read_access != UnauthenticatedAccess::Restricted || may_be_real_key {
             return Ok(read_access);
         }
@@ -161,11 +161,13 @@ impl AclUsers {
         config: &Config,
     ) -> Result<Self, TrafficError> {
         let commands: &[&[&str]] = &[&["CONFIG", "GET", "requirepass"], &["ACL", "LIST"]];
-        let answers = client.commands(endpoint, commands, Limits::PATIENT).await?;
-        let silence = answers.iter().find_map(|reply| no_answer_reason(&reply.answer));
-        let has_requirepass = is_requirepass_set(answers.first(), config);
+        let command_replies = client.commands(endpoint, commands, Limits::PATIENT).await?;
+        let no_answer = command_replies.iter().find_map(|reply| no_answer_reason(&reply.answer));
+        let config_get_reply = command_replies.first();
+        let has_requirepass = is_requirepass_set(config_get_reply, config);
 
-        let acl_list = answers.get(1).map(replies::items).unwrap_or_default();
+        let acl_list_reply = command_replies.get(1);
+        let acl_list = acl_list_reply.map(replies::items).unwrap_or_default();
         let mut acl_lines: Vec<String> = acl_list.iter().filter_map(Value::text).collect();
         let are_listed = !acl_lines.is_empty();
         if !are_listed {
@@ -174,26 +176,22 @@ impl AclUsers {
             }
         }
 
-        let mut strangers: Vec<PasswordlessUser> =
+        let mut passwordless: Vec<PasswordlessUser> =
             acl_lines.iter().filter_map(|line| PasswordlessUser::from_acl_line(line)).collect();
-        // Without Redis' own list, the user `default` may be open too.
-        if !are_listed && strangers.iter().all(|stranger| stranger.user.is_some()) {
-            strangers.push(PasswordlessUser::default());
+        // If Redis did not list its users, the user `default` may need no password either.
+        if !are_listed && passwordless.iter().all(|candidate| candidate.user.is_some()) {
+            passwordless.push(PasswordlessUser::default());
         }
-        strangers.sort_by_key(|stranger| stranger.user.is_some());
+        // The user `default` has no name here, and so sorts first.
+        passwordless.sort_by_key(|candidate| candidate.user.is_some());
 
-        // Our own client logs in only where that is needed, so its password implies one in Redis.
+        // The test's own client uses a password only if it must, so then Redis has one.
         let has_unlisted_password = endpoint.password.is_some() && !are_listed;
+        // In an ACL line, `#` starts a password hash and `>` starts a password.
         let has_acl_password =
             acl_lines.iter().any(|line| line.contains(" #") || line.contains(" >"));
         let has_password = has_requirepass || has_unlisted_password || has_acl_password;
-        Ok(Self {
-            has_requirepass,
-            has_password,
-            passwordless: strangers,
-            are_listed,
-            no_answer: silence,
-        })
+        Ok(Self { has_requirepass, has_password, passwordless, are_listed, no_answer })
     }
 }
 
@@ -205,8 +203,8 @@ fn is_requirepass_set(reply: Option<&Reply>, config: &Config) -> bool {
         return !password.is_empty();
     }
 
-    config.unknown("requirepass").is_none()
-        && config.value("requirepass").is_some_and(|password| !password.is_empty())
+    let depends_on_runtime = config.unknown("requirepass").is_some();
+    !depends_on_runtime && config.value("requirepass").is_some_and(|password| !password.is_empty())
 }
 
 /// Returns why Redis did not process a request, or `None` if it did.

@@ -1,14 +1,19 @@
-//! Tries one connection or login and classifies the result. It changes no data.
+//! Tries one connection or login to a Redis or Sentinel, and classifies the result. It changes no
+//! data.
+//!
+//! The parent module calls these functions for each candidate until one works.
 
 use crate::survival::traffic::{
     Answer, Client, Endpoint, Limits, Reply, TrafficError, was_not_sent,
 };
 
+/// The timeouts of one attempt.
 const LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 2000 };
 
-/// The commands that inspect a Redis, the most important first. A login works without them.
+/// The commands with which the test inspects a Redis, the most important first. A login counts as
+/// working even if it may not run them.
 const REDIS_INSPECTION: &[&[&str]] = &[&["INFO", "server"], &["CONFIG", "GET", "dir"], &["ROLE"]];
-/// The same for a Sentinel.
+/// The commands with which the test inspects a Sentinel, the most important first.
 const SENTINEL_INSPECTION: &[&[&str]] = &[&["SENTINEL", "MASTERS"], &["INFO", "server"]];
 
 /// Why a connection or a login failed.
@@ -22,7 +27,8 @@ pub(super) enum LoginFailure {
     Transport(String),
     /// The credentials are wrong, or allow too little.
     Rejected(String),
-    /// The agent in the client pod or the target failed.
+    /// The test's own machinery failed: the helper process that sends the commands from the client
+    /// pod, or the environment that runs the pods.
     Broken(TrafficError),
 }
 
@@ -39,7 +45,8 @@ pub(super) struct GrantedLogin {
     /// The prefix of keys that this user may read and write.
     pub(super) prefix: String,
     /// For each command that inspects the server, whether it is forbidden to this user. The most
-    /// important command is first, so the better of two logins compares as less.
+    /// important command is first. So when these lists of two logins are compared, the lesser list
+    /// belongs to the better login.
     pub(super) forbidden: Vec<bool>,
 }
 
@@ -55,8 +62,8 @@ pub(super) async fn check_transport(
     }
 }
 
-/// Checks that the login may write and read keys with one of the prefixes. For a Sentinel, checks
-/// that the login may ask for a master's address.
+/// Checks that the endpoint's user may write and read keys with one of the prefixes. For a
+/// Sentinel, checks that the user may ask for a master's address.
 pub(super) async fn log_in(
     client: &Client,
     endpoint: Endpoint,
@@ -76,9 +83,11 @@ pub(super) async fn log_in(
         };
         let replies = client.commands(&endpoint, &[required, inspection].concat(), LIMITS).await?;
 
-        match replies.iter().take(required.len()).try_for_each(check_permitted) {
+        let mut required_replies = replies.iter().take(required.len());
+        match required_replies.try_for_each(check_permitted) {
             Ok(()) => {
-                let forbidden = replies.iter().skip(required.len()).map(is_forbidden).collect();
+                let inspection_replies = replies.iter().skip(required.len());
+                let forbidden = inspection_replies.map(is_forbidden).collect();
                 return Ok(GrantedLogin { endpoint, prefix: prefix.to_owned(), forbidden });
             }
             // Another prefix may be allowed.

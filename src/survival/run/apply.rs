@@ -1,6 +1,7 @@
 //! Applies new manifests over a running deployment, and makes its pods pick up the change.
 //!
-//! This is the first half of an upgrade or a rollback. Throughout the file, `self.plan` holds the
+//! This is the first half of an upgrade or a rollback. A [`SurvivalPlan`] is a set of manifests
+//! together with the Redis in them that is tested. Throughout the file, `self.plan` holds the
 //! manifests that are running, and `new_plan` holds the ones that replace them.
 
 use super::{SurvivalPlan, SurvivalRun, peers};
@@ -27,11 +28,11 @@ pub(super) struct ManifestUpdate {
     pub(super) refused: Vec<RefusedUpdate>,
     /// The Redis and Sentinel workloads whose pods are to be replaced.
     pub(super) replaced: BTreeSet<String>,
-    /// The workloads in `replaced` that only the test restarts. In a real upgrade their pods would
-    /// keep running.
+    /// The workloads whose pods are replaced only because the test restarts them. In a real upgrade
+    /// their pods would keep running.
     pub(super) restarted: Vec<String>,
-    /// The workloads in `restarted` that would keep the old password while the others get the new
-    /// one.
+    /// The workloads that would keep running with the old password in a real upgrade, while the
+    /// others get the new one.
     pub(super) with_old_password: Vec<String>,
 }
 
@@ -55,9 +56,10 @@ type Templates = BTreeMap<ObjectKey, Value>;
 enum UpgradeHandling {
     /// The object is updated in place. This holds for everything but some Jobs.
     Updated,
-    /// The object is a hook Job that runs again.
+    /// The object is a Job that is a hook of Helm or Argo CD, and that runs again at each upgrade.
     RunsAgain,
-    /// The object is a Job that runs only once: another hook, or a Job that deletes itself.
+    /// The object is a Job that runs only once: a hook for some other occasion, or a Job that
+    /// deletes itself.
     RunsOnce,
 }
 
@@ -68,9 +70,9 @@ fn upgrade_handling(object: &Object) -> UpgradeHandling {
 
     let annotations = json::map(&object.json, "/metadata/annotations");
     let hook = annotations.iter().find(|(key, _)| key.ends_with("/hook"));
-    match hook.and_then(|(_, events)| events.as_str()) {
+    match hook.and_then(|(_, hook_phases)| hook_phases.as_str()) {
         // Helm has `pre-upgrade` and `post-upgrade`. Argo CD has `PreSync`, `Sync` and `PostSync`.
-        Some(events) if events.contains("upgrade") || events.contains("Sync") => {
+        Some(hook_phases) if hook_phases.contains("upgrade") || hook_phases.contains("Sync") => {
             UpgradeHandling::RunsAgain
         }
         Some(_) => UpgradeHandling::RunsOnce,
@@ -84,11 +86,11 @@ impl SurvivalRun {
     /// restarts the workloads that would miss the change.
     pub(super) async fn apply(&self, new_plan: &mut SurvivalPlan) -> Result<ManifestUpdate> {
         let target = self.target();
-        let workloads: BTreeSet<ObjectKey> = peers(&new_plan.roles, &new_plan.redis)
+        let server_workloads: BTreeSet<ObjectKey> = peers(&new_plan.roles, &new_plan.redis)
             .iter()
-            .map(|(peer, _)| peer.id.workload.clone())
+            .map(|(server, _is_sentinel)| server.id.workload.clone())
             .collect();
-        let templates_before = live_templates(target, &workloads).await?;
+        let templates_before = live_templates(target, &server_workloads).await?;
 
         let mut objects = new_plan.objects.clone();
         objects.retain(|object| !has_had_its_only_run(object, &self.plan));
@@ -106,7 +108,8 @@ impl SurvivalRun {
             return Ok(update);
         }
 
-        // If an operator runs Redis, it changes the workloads after its custom resource.
+        // If an operator runs Redis, only its custom resource has changed so far. The operator
+        // updates the workloads some time later.
         if let Some(resource) = new_plan.operator_resource() {
             if update.has_refused(&resource) {
                 return Ok(update);
@@ -115,7 +118,7 @@ impl SurvivalRun {
         }
 
         delete_removed_workloads(target, &self.plan, new_plan).await?;
-        let templates_after = live_templates(target, &workloads).await?;
+        let templates_after = live_templates(target, &server_workloads).await?;
         self.restart_unchanged(new_plan, &templates_before, templates_after, &mut update).await?;
         Ok(update)
     }
@@ -125,32 +128,35 @@ impl SurvivalRun {
     async fn restart_unchanged(
         &self,
         new_plan: &SurvivalPlan,
-        before: &Templates,
-        after: Templates,
+        templates_before: &Templates,
+        templates_after: Templates,
         update: &mut ManifestUpdate,
     ) -> Result {
         let redis_workload = &new_plan.redis.server.id.workload;
-        let changed_config = changed_configuration(&self.plan.set, &new_plan.set);
+        let changed_config_names = changed_configuration(&self.plan.set, &new_plan.set);
 
         let mut to_restart = Vec::new();
-        for (workload, template) in after {
-            if before.get(&workload) != Some(&template) {
+        for (workload, template) in templates_after {
+            if templates_before.get(&workload) != Some(&template) {
                 update.replaced.insert(workload.to_string());
-            } else if workload == *redis_workload || refers_to_any(&template, &changed_config) {
+            } else if workload == *redis_workload || refers_to_any(&template, &changed_config_names)
+            {
                 update.replaced.insert(workload.to_string());
                 to_restart.push(workload);
             }
         }
 
-        // The pods of an operator are deleted one by one instead.
+        // An operator's workloads are not restarted here. Their pods are deleted one by one
+        // instead.
         if new_plan.operator_resource().is_some() {
             update.restarted = to_restart.iter().map(ToString::to_string).collect();
             return Ok(());
         }
 
+        // A real upgrade would restart a workload too if its annotations ask Reloader or Wave to.
         for workload in &to_restart {
             let object = new_plan.set.get(workload);
-            if !object.is_some_and(|object| is_reloaded(object, &changed_config)) {
+            if !object.is_some_and(|object| is_reloaded(object, &changed_config_names)) {
                 update.restarted.push(workload.to_string());
             }
         }
@@ -160,9 +166,9 @@ impl SurvivalRun {
             servers.all(|server| update.leaves_running(&server.role.id.workload));
         if all_keep_running && to_restart.contains(redis_workload) {
             // Before the restart, try the new clients against the Redis with the old settings.
-            let is_to_old_redis =
+            let goes_to_old_redis =
                 |connection: &AppConnection| connection.outdated == Some(Outdated::Redis);
-            Box::pin(self.try_selected_connections(&new_plan.usage.connections, is_to_old_redis))
+            Box::pin(self.try_selected_connections(&new_plan.usage.connections, goes_to_old_redis))
                 .await?;
         } else {
             update.with_old_password =
@@ -196,21 +202,26 @@ impl SurvivalRun {
     }
 
     /// Waits until an operator has updated each pod template that differs in the new manifests.
-    async fn await_templates(&self, new_plan: &SurvivalPlan, before: &Templates) -> Result {
-        let changed: BTreeSet<ObjectKey> = before
+    async fn await_templates(
+        &self,
+        new_plan: &SurvivalPlan,
+        templates_before: &Templates,
+    ) -> Result {
+        let changed_workloads: BTreeSet<ObjectKey> = templates_before
             .keys()
             .filter(|key| pod_spec(&self.plan, key) != pod_spec(new_plan, key))
             .cloned()
             .collect();
 
-        let until = self.deployment.now_ms() + 2 * self.timeouts.slack;
+        let deadline_ms = self.deployment.now_ms() + 2 * self.timeouts.slack;
         self.watch(async |view| {
-            let current = live_templates(self.target(), &changed).await?;
-            let outdated = current.iter().find(|(key, template)| before.get(key) == Some(template));
+            let current = live_templates(self.target(), &changed_workloads).await?;
+            let outdated =
+                current.iter().find(|(key, template)| templates_before.get(key) == Some(template));
             let Some((key, _)) = outdated else { return Ok(Poll::Ready(())) };
 
-            if view.at_ms < until {
-                return Ok(self.awaiting(format!("the operator to update {key}"), until));
+            if view.at_ms < deadline_ms {
+                return Ok(self.awaiting(format!("the operator to update {key}"), deadline_ms));
             }
             Err(SurvivalError::Untested(format!("the operator did not update {key}")))
         })
@@ -219,9 +230,9 @@ impl SurvivalRun {
 
     /// Waits for the Jobs that the update started, because they may change the data. It is called
     /// after the update, so `self.plan` holds the new manifests here.
-    pub(super) async fn await_new_jobs(&self, previous: &SurvivalPlan) -> Result {
+    pub(super) async fn await_new_jobs(&self, previous_plan: &SurvivalPlan) -> Result {
         self.await_jobs(|job| {
-            let is_new = previous.set.get(&job.key()).is_none();
+            let is_new = previous_plan.set.get(&job.key()).is_none();
             is_new || upgrade_handling(job) == UpgradeHandling::RunsAgain
         })
         .await
@@ -236,10 +247,10 @@ impl SurvivalRun {
             }
         }
 
-        let until = self.deployment.now_ms() + JOB_TIMEOUT_MS;
+        let deadline_ms = self.deployment.now_ms() + JOB_TIMEOUT_MS;
         self.watch(async |view| {
-            if is_any_job_running(self.target(), &jobs).await? && view.at_ms < until {
-                return Ok(self.awaiting("Jobs to end", until));
+            if is_any_job_running(self.target(), &jobs).await? && view.at_ms < deadline_ms {
+                return Ok(self.awaiting("Jobs to end", deadline_ms));
             }
             Ok(Poll::Ready(()))
         })
@@ -351,7 +362,7 @@ async fn is_any_job_running(target: &dyn Target, jobs: &[ObjectKey]) -> Result<b
     Ok(is_running)
 }
 
-/// Returns the pod templates of the workloads that exist. That of a bare Pod is `null`.
+/// Returns the pod templates of the workloads that exist. The template of a bare Pod is `null`.
 async fn live_templates(target: &dyn Target, workloads: &BTreeSet<ObjectKey>) -> Result<Templates> {
     let mut templates = BTreeMap::new();
     for workload in workloads {
@@ -388,18 +399,18 @@ fn explain_refusal(
         return None;
     }
 
-    let field = old.and_then(|old| old.immutable_change(new, &reason));
+    let immutable_field = old.and_then(|old| old.immutable_change(new, &reason));
 
     // The storage classes of the user's cluster may allow what is refused here.
     let may_name_default_class =
-        field.is_some() && old.is_some_and(|old| old.only_adds_storage_class(new));
+        immutable_field.is_some() && old.is_some_and(|old| old.only_adds_storage_class(new));
     let may_be_resizable =
         reason.contains("must support resize") && !defines_storage_class(new_plan, new);
 
     Some(RefusedUpdate {
         object: key.to_string(),
-        place: field.as_ref().map_or(place, |field| new.place_of(field)),
-        field: field.map(|field| pointer::dotted(&new.json, &field)),
+        place: immutable_field.as_ref().map_or(place, |field| new.place_of(field)),
+        field: immutable_field.map(|field| pointer::dotted(&new.json, &field)),
         depends_on_cluster: may_name_default_class || may_be_resizable,
         reason,
     })
@@ -412,7 +423,8 @@ fn defines_storage_class(plan: &SurvivalPlan, claim: &Object) -> bool {
     classes.any(|class| Some(class.name()) == name && !is_stand_in(class))
 }
 
-/// Whether the object stands in for one that the manifests lack. It then has no lines in any file.
+/// Whether this tool generated the object in place of one that the manifests lack. Such an object
+/// has no location in any file.
 fn is_stand_in(object: &Object) -> bool {
     object.places.is_empty()
 }

@@ -1,8 +1,9 @@
 //! Decides how much data an event may write.
 //!
-//! The events that fill Redis share one budget of memory and disk per process. An event waits for
-//! its share. If its data set exceeds the whole budget, it writes a smaller sample instead, and its
-//! measurements are scaled to the full size.
+//! Some events, such as `memory-full`, fill Redis with data. All of them in one process share one
+//! budget of memory and disk space, and each waits for its share. If an event's data set exceeds
+//! the whole budget, the event writes a smaller sample instead, and its measurements are scaled to
+//! the full size.
 
 use super::SurvivalRun;
 use crate::survival::{
@@ -20,6 +21,7 @@ const MIN_SAMPLE_BYTES: u64 = 8 * MIB;
 /// The first event that needs the budget decides its size.
 static BUDGET: OnceLock<DataBudget> = OnceLock::new();
 
+/// The memory and disk space that the events of this process may use at the same time.
 struct DataBudget {
     bytes: u64,
     /// One permit per MiB.
@@ -38,6 +40,8 @@ impl DataBudget {
     }
 }
 
+/// Returns the number of whole MiB in `bytes`. A number that overflows `u32` is replaced by one
+/// that a [`Semaphore`] accepts.
 fn permit_count(bytes: u64) -> u32 {
     u32::try_from(bytes / MIB).unwrap_or(u32::MAX >> 3)
 }
@@ -61,6 +65,7 @@ impl SurvivalRun {
     /// `None` if none of the three is set.
     pub(in crate::survival) fn data_size(&self, limits: &Capacity) -> Option<u64> {
         let configured = self.plan.config.data_size.map(|size| size.as_u64());
+        // `scale(bytes, 7, 10)` is 7/10 of `bytes`.
         let below_memory_limit = limits.memory_limit_bytes.map(|bytes| scale(bytes, 7, 10));
         let below_maxmemory = limits.maxmemory_bytes.map(|bytes| scale(bytes, 9, 10));
 
@@ -75,8 +80,10 @@ impl SurvivalRun {
         full_bytes: u64,
         cost_per_byte: u64,
     ) -> Result<u64> {
-        // Use only a third: `gate` tests two versions at once, and the user has other work.
-        let available = self.target().room().await? / 3;
+        // Use only a third of the free memory and disk space. The `gate` command tests two versions
+        // of the manifests at once, and the machine has other work too.
+        let free_bytes = self.target().room().await?;
+        let available = free_bytes / 3;
         let wanted =
             self.plan.config.data_budget.map_or(DEFAULT_BUDGET_BYTES, |size| size.as_u64());
         let budget = BUDGET.get_or_init(|| DataBudget::new(wanted.min(available)));

@@ -1,7 +1,10 @@
 //! Judges whether a workload listens to Redis again after a fault.
 //!
 //! A workload listens if it has connections that are blocked waiting for a job, or that are
-//! subscribed to a channel. After the fault it must get back to as many as before, and keep them.
+//! subscribed to a channel. These two counts are its level. After the fault it must get back to the
+//! level that it had before, and stay there. A workload that listens is also called a worker.
+//!
+//! The input is a series of samples, taken with `CLIENT LIST` before and after the fault.
 
 #[cfg(test)]
 mod tests;
@@ -14,37 +17,33 @@ use std::fmt;
 
 /// How long a workload must keep listening. A stuck worker may still block for a moment.
 pub(in crate::survival) const STEADY_MS: u64 = 5000;
+/// The minimum number of samples from which a level counts as steady.
 const FEWEST_SAMPLES: usize = 6;
-/// The number of errors from which a worker counts as refused. A healthy worker may get an error or
-/// two, such as NOGROUP before it creates its group again.
+/// With this many error replies, Redis counts as refusing a worker's commands. A healthy worker may
+/// get an error or two, such as NOGROUP before it creates its consumer group again.
 const REPEATED_ERRORS: u64 = 5;
 
 /// The result for one workload, ordered from best to worst.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "result", rename_all = "kebab-case")]
 pub(crate) enum ListeningResult {
+    /// The workload listens again, `after_ms` after Redis recovered. If it exited in between,
+    /// `exit_code` is set.
     #[serde(rename = "listens-again")]
-    Again {
-        after_ms: u64,
-        restarts: u64,
-        exit_code: Option<i32>,
-    },
+    Again { after_ms: u64, restarts: u64, exit_code: Option<i32> },
     /// The workload runs and shows no sign of being a worker.
-    NoWorker {
-        reason: String,
-    },
-    NotTested {
-        reason: String,
-    },
+    NoWorker { reason: String },
+    /// The test cannot show whether the workload listens again.
+    NotTested { reason: String },
     /// The workload exited, and nothing restarts it.
-    Exits {
-        exit_code: i32,
-    },
+    Exits { exit_code: i32 },
+    /// The workload has not returned to its earlier level by the end of the test.
     #[serde(rename = "never-listens-again")]
     Never,
 }
 
 impl ListeningResult {
+    /// Returns the reason why the workload was not tested; `None` if it was tested.
     pub(crate) fn reason_mut(&mut self) -> Option<&mut String> {
         if let Self::NoWorker { reason } | Self::NotTested { reason } = self {
             Some(reason)
@@ -67,7 +66,9 @@ impl fmt::Display for ListeningResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Again { after_ms, restarts, exit_code } => {
-                write!(f, "listens again after {}.{} s", after_ms / 1000, after_ms % 1000 / 100)?;
+                let seconds = after_ms / 1000;
+                let tenths = after_ms % 1000 / 100;
+                write!(f, "listens again after {seconds}.{tenths} s")?;
                 let Some(code) = exit_code else { return Ok(()) };
 
                 let times =
@@ -86,7 +87,7 @@ impl fmt::Display for ListeningResult {
     }
 }
 
-/// Returns the samples of the last `STEADY_MS`, and at least `FEWEST_SAMPLES` of them. Returns
+/// Returns the samples of the last [`STEADY_MS`], and at least [`FEWEST_SAMPLES`] of them. Returns
 /// `None` if there are too few samples, or if they do not cover that time.
 fn recent_samples(samples: &[ListeningSample]) -> Option<&[ListeningSample]> {
     let end_ms = samples.last()?.at_ms;
@@ -95,8 +96,8 @@ fn recent_samples(samples: &[ListeningSample]) -> Option<&[ListeningSample]> {
     Some(&samples[start_by_time.min(start_by_count)..])
 }
 
-/// Returns the level that four in five of the recent samples reach. Not all of them can, because a
-/// worker is not blocked between two of its commands.
+/// Returns the level that four in five of the recent samples reach. Even a healthy worker misses
+/// that level in some samples, because it is not blocked between two of its commands.
 pub(crate) fn usual_level(samples: &[ListeningSample]) -> ListeningLevel {
     let recent = recent_samples(samples).unwrap_or_default();
     ListeningLevel {
@@ -124,6 +125,8 @@ fn steady_since(samples: &[ListeningSample], level: ListeningLevel) -> Option<u6
 }
 
 impl ListeningWorkload {
+    /// Whether the workload asked for jobs before the fault. In some sample, one of its connections
+    /// was blocked, or had asked for a job with its last command.
     fn takes_jobs(&self) -> bool {
         self.before.iter().any(|sample| sample.level.blocked > 0 || sample.popped_s.is_some())
     }
@@ -139,7 +142,8 @@ impl ListeningWorkload {
         level.listens().then_some(level)
     }
 
-    /// Whether all pods of the workload are connected, and it has stopped adding listeners.
+    /// Whether the workload is ready for the fault: all its pods are connected, and its level has
+    /// stopped rising.
     pub(in crate::survival) fn has_settled(&self) -> bool {
         let Some(baseline) = self.baseline() else { return false };
         let Some(latest) = self.before.last() else { return false };
@@ -157,11 +161,13 @@ impl ListeningWorkload {
     }
 
     /// Returns `Exits` if the workload ran before the fault, has failed since, and is not
-    /// restarted. It then takes no more jobs, whether it blocked or polled for them.
+    /// restarted. Such a workload takes no more jobs, so it does not matter whether it used to
+    /// block or to poll.
     fn fatal_exit(&self) -> Option<ListeningResult> {
         let last_before = self.before.last()?;
         let was_up = last_before.pods >= SlowestPodState::Running && last_before.restarts == 0;
-        if self.obstacle.is_some() || !was_up {
+        let cannot_be_watched = self.obstacle.is_some();
+        if cannot_be_watched || !was_up {
             return None;
         }
 
@@ -186,6 +192,7 @@ impl ListeningWorkload {
             return Some(ListeningResult::Exits { exit_code });
         }
 
+        // The samples after the fault count their time from the recovery of Redis.
         let after_ms = steady_since(&self.after, self.baseline()?)?;
         Some(ListeningResult::Again { after_ms, restarts, exit_code })
     }
@@ -193,20 +200,20 @@ impl ListeningWorkload {
 
 impl ListeningRecord {
     /// Returns the result for one workload at the end of the run.
-    pub(crate) fn check(&self, listener: &ListeningWorkload) -> ListeningResult {
-        let certain_result = listener
+    pub(crate) fn check(&self, workload: &ListeningWorkload) -> ListeningResult {
+        let certain_result = workload
             .fatal_exit()
-            .or_else(|| self.untestable(listener))
-            .or_else(|| listener.final_result());
+            .or_else(|| self.untestable(workload))
+            .or_else(|| workload.final_result());
         if let Some(result) = certain_result {
             return result;
         }
 
-        match recent_samples(&listener.after) {
+        match recent_samples(&workload.after) {
             None => ListeningResult::NotTested {
                 reason: "Redis did not answer CLIENT LIST after the fault".into(),
             },
-            Some(recent) if self.is_busy(listener, recent) => {
+            Some(recent) if self.is_busy(workload, recent) => {
                 ListeningResult::NotTested { reason: "it is busy or polls since the fault".into() }
             }
             Some(_) => ListeningResult::Never,
@@ -215,23 +222,25 @@ impl ListeningRecord {
 
     /// Returns a result that says why a fault cannot show anything about this workload; `None` if
     /// the workload can be tested.
-    pub(crate) fn untestable(&self, listener: &ListeningWorkload) -> Option<ListeningResult> {
-        if let Some(obstacle) = &listener.obstacle {
-            return Some(ListeningResult::NotTested { reason: obstacle.clone() });
+    pub(crate) fn untestable(&self, workload: &ListeningWorkload) -> Option<ListeningResult> {
+        if let Some(why_not_watched) = &workload.obstacle {
+            return Some(ListeningResult::NotTested { reason: why_not_watched.clone() });
         }
-        if listener.baseline().is_some() && !self.has_unexplained_pops() {
+        if workload.baseline().is_some() && !self.has_unexplained_pops() {
             return None;
         }
 
-        let last_before = listener.before.last().copied().unwrap_or_default();
+        // The workload cannot be tested. The rest of this function finds the reason.
+        let last_before = workload.before.last().copied().unwrap_or_default();
         if last_before.pods < SlowestPodState::Running || last_before.restarts > 1 {
-            let trouble = listener.trouble.as_deref().unwrap_or("it has no pod");
+            let why_not_running = workload.trouble.as_deref().unwrap_or("it has no pod");
             return Some(ListeningResult::NotTested {
-                reason: format!("it does not start: {trouble}"),
+                reason: format!("it does not start: {why_not_running}"),
             });
         }
 
         let is_connected = last_before.connections > 0;
+        // `other_address` is that of a listening client which belongs to no watched pod.
         if !is_connected && let Some(address) = &self.other_address {
             let reason = format!(
                 "Redis sees a listener at {address} and none at its pods; a proxy may hide their \
@@ -240,8 +249,8 @@ impl ListeningRecord {
             return Some(ListeningResult::NotTested { reason });
         }
 
-        let listened_at_times = listener.before.iter().any(|sample| sample.level.listens());
-        if listener.takes_jobs() || listened_at_times {
+        let listened_at_times = workload.before.iter().any(|sample| sample.level.listens());
+        if workload.takes_jobs() || listened_at_times {
             let reason = "it polls or is busy, so it was not steadily blocked before the fault";
             return Some(ListeningResult::NotTested { reason: reason.into() });
         }
@@ -257,23 +266,25 @@ impl ListeningRecord {
     /// Whether Redis served blocking pops, although no client was seen to take jobs. Any of the
     /// workloads may then be taking jobs unseen.
     fn has_unexplained_pops(&self) -> bool {
+        let has_listener_outside_workloads = self.other_address.is_some();
         self.served_pops
-            && self.other_address.is_none()
+            && !has_listener_outside_workloads
             && !self.workloads.iter().any(ListeningWorkload::takes_jobs)
     }
 
     /// Whether the workload listens now and then, or keeps asking for jobs without being refused.
-    fn is_busy(&self, listener: &ListeningWorkload, recent: &[ListeningSample]) -> bool {
-        let level_before = usual_level(&listener.before);
+    fn is_busy(&self, workload: &ListeningWorkload, recent: &[ListeningSample]) -> bool {
+        let level_before = usual_level(&workload.before);
         if usual_level(recent).subscriptions < level_before.subscriptions {
             return false;
         }
 
-        let is_refused = self.errors_of(listener).values().sum::<u64>() >= REPEATED_ERRORS;
+        let is_refused = self.errors_of(workload).values().sum::<u64>() >= REPEATED_ERRORS;
         let mut active_samples = 0;
         for sample in recent {
+            let seconds_since_pop = sample.popped_s;
             let popped_recently =
-                sample.popped_s.is_some_and(|seconds| seconds * 1000 <= 2 * STEADY_MS);
+                seconds_since_pop.is_some_and(|seconds| seconds * 1000 <= 2 * STEADY_MS);
             if sample.level.reaches(level_before) || (popped_recently && !is_refused) {
                 active_samples += 1;
             }
