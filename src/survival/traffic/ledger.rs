@@ -1,7 +1,10 @@
-//! The ledger: every write that clients sent, each with its outcome.
+//! The *ledger*: every write that the test clients sent to Redis, each with its outcome (its
+//! `Fate`).
 //!
-//! The ledger only checks that it has enough acknowledged writes for a comparison. The comparison
-//! itself is in `compare`.
+//! The writes come from the *agent*, the program in the client pod. A *workload* here is not a
+//! Kubernetes object, but a plan of the writes that the agent is to send. After a fault, the module
+//! `compare` compares the ledger with the data in Redis. The ledger itself only checks that it has
+//! enough acknowledged writes for that comparison.
 
 use super::{
     Outage, TrafficError, Workload,
@@ -69,6 +72,7 @@ impl Write {
         matches!(&self.fate, Fate::Refused { reason } if connect_failed(reason))
     }
 
+    /// The earlier name of [`Self::connect_failed`], which released code may still call.
     #[doc(hidden)]
     #[must_use]
     pub fn met_nobody(&self) -> bool {
@@ -173,13 +177,13 @@ impl Ledger {
         Outage::of(&self.writes)
     }
 
-    /// Whether the last write of every writer was acknowledged and is not among the first `known`
-    /// writes.
+    /// Whether the last write of every writer was acknowledged, and is newer than the first
+    /// `earlier_writes` entries of the ledger.
     ///
     /// Until then, an outage has no known end, or a new outage may go unnoticed: a write that is
     /// still in flight is not in the ledger.
     #[must_use]
-    pub fn is_settled_since(&self, known: usize) -> bool {
+    pub fn is_settled_since(&self, earlier_writes: usize) -> bool {
         // A writer sends one write at a time, so its last write was sent after all its failures
         // were known.
         let mut last_index_by_writer = BTreeMap::new();
@@ -188,7 +192,7 @@ impl Ledger {
         }
         last_index_by_writer
             .into_values()
-            .all(|index| index >= known && self.writes[index].is_acknowledged())
+            .all(|index| index >= earlier_writes && self.writes[index].is_acknowledged())
     }
 
     /// Returns the number of servers that acknowledged writes and reported their run id.
@@ -199,8 +203,9 @@ impl Ledger {
         run_ids.len()
     }
 
-    /// Returns the run ids of servers that acknowledged writes in turns: one still accepted a write
-    /// after another had begun to. Servers that only followed each other are not listed.
+    /// Returns the run ids of the servers whose times of acknowledging writes overlap: one still
+    /// accepted a write after another had begun to. Servers that only followed each other are not
+    /// listed.
     #[must_use]
     pub fn servers_at_once(&self) -> Vec<String> {
         let periods = self.acknowledging_periods();
@@ -238,7 +243,8 @@ impl Ledger {
         [json_lines(&self.workloads), json_lines(&self.writes)].concat()
     }
 
-    /// Checks that each planned database has an acknowledged write of each planned kind.
+    /// Checks that each planned database has an acknowledged write of each planned kind: string or
+    /// stream entry. Without one, a comparison could find no loss of that kind.
     ///
     /// # Errors
     /// [`TrafficError::ProvesNothing`] with the first database and kind that has none.
@@ -249,8 +255,8 @@ impl Ledger {
         }
 
         for planned in &self.workloads {
-            for place in &planned.workload.places {
-                self.check_planned_kinds(planned, place.db)?;
+            for key_pattern in &planned.workload.places {
+                self.check_planned_kinds(planned, key_pattern.db)?;
             }
         }
         Ok(())
@@ -275,12 +281,13 @@ impl Ledger {
         Ok(())
     }
 
-    fn proves_nothing_error(&self, what: &'static str, db: u32) -> TrafficError {
+    /// Returns the error for a database that acknowledged no write of `missing_kind`.
+    fn proves_nothing_error(&self, missing_kind: &'static str, db: u32) -> TrafficError {
         let writes: Vec<&Write> = self.writes.iter().filter(|write| write.db == db).collect();
         let example = match writes.iter().find_map(|write| write.failure_reason()) {
             Some(reason) => format!("the first was not: {reason}"),
             None => "none of the kind was sent".into(),
         };
-        TrafficError::ProvesNothing { what, db, sent: writes.len(), example }
+        TrafficError::ProvesNothing { what: missing_kind, db, sent: writes.len(), example }
     }
 }

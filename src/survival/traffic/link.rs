@@ -1,7 +1,9 @@
-//! The connection to one agent, over the agent's standard input and output.
+//! The connection to one *agent*, over the agent's standard input and output. The agent is the
+//! program that runs in a client pod and talks to Redis on behalf of this process.
 //!
-//! Requests and records are JSON, one per line. Several requests may run at once, so a background
-//! task reads all records and passes each one to the request whose id it carries.
+//! This process sends *requests*, and the agent answers each with a series of *records*, the last
+//! of which is `done`. Both are JSON, one per line. Several requests may run at once, so a
+//! background task reads all records and passes each one to the request whose id it carries.
 
 use super::{
     TrafficError,
@@ -41,7 +43,8 @@ pub(super) struct AgentLink {
     routes: Arc<Mutex<Routes>>,
     next_id: AtomicU64,
     reader: JoinHandle<()>,
-    /// The wall clock time at which the agent's monotonic clock was zero.
+    /// The wall-clock time at which the agent's monotonic clock was zero. Adding it to a time in a
+    /// record gives nanoseconds since the epoch.
     pub(super) zero_unix_ns: u64,
 }
 
@@ -57,6 +60,7 @@ struct Routes {
 /// Receives the records with which the agent answers one request.
 #[derive(Debug)]
 pub(super) struct Records {
+    /// The id of the request.
     pub(super) id: u64,
     /// Describes the request in error messages.
     doing: String,
@@ -65,7 +69,8 @@ pub(super) struct Records {
 }
 
 impl AgentLink {
-    /// Starts to read the agent's output, and waits for its greeting.
+    /// Starts to read the output of the agent process that `attached` leads to, and waits for the
+    /// agent's greeting.
     pub(super) async fn open(attached: Attached) -> Result<Self, TrafficError> {
         let routes = Arc::new(Mutex::new(Routes::default()));
         let (sender, receiver) = mpsc::unbounded_channel();
@@ -104,27 +109,27 @@ impl AgentLink {
         lock(&self.routes).ended.is_some()
     }
 
-    /// Sends a request, and returns the receiver of its records. `doing` describes the request in
-    /// error messages.
+    /// Asks the agent to run an operation, and returns the receiver of its records. `description`
+    /// names the request in error messages, as in "observing".
     pub(super) async fn request(
         &self,
-        doing: impl Into<String>,
-        op: Op,
+        description: impl Into<String>,
+        operation: Op,
     ) -> Result<Records, TrafficError> {
-        let doing = doing.into();
-        let ended_error = |how: String| TrafficError::Ended { doing: doing.clone(), how };
+        let description = description.into();
+        let ended_error = |how: String| TrafficError::Ended { doing: description.clone(), how };
 
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = mpsc::unbounded_channel();
         {
             let mut routes = lock(&self.routes);
-            if let Some(how) = &routes.ended {
-                return Err(ended_error(how.clone()));
+            if let Some(end_reason) = &routes.ended {
+                return Err(ended_error(end_reason.clone()));
             }
             routes.open.insert(id, sender);
         }
 
-        let mut line = serde_json::to_vec(&AgentRequest { id, op })
+        let mut line = serde_json::to_vec(&AgentRequest { id, op: operation })
             .map_err(|error| ended_error(error.to_string()))?;
         line.push(b'\n');
 
@@ -134,11 +139,11 @@ impl AgentLink {
             stdin.flush().await
         };
         let Ok(write_result) = timeout(AGENT_TIMEOUT, write_line).await else {
-            return Err(TrafficError::Silent { doing, waited: AGENT_TIMEOUT });
+            return Err(TrafficError::Silent { doing: description, waited: AGENT_TIMEOUT });
         };
         write_result.map_err(|error| ended_error(format!("it takes no requests: {error}")))?;
 
-        Ok(Records { id, doing, receiver, routes: Arc::clone(&self.routes) })
+        Ok(Records { id, doing: description, receiver, routes: Arc::clone(&self.routes) })
     }
 }
 
@@ -158,9 +163,9 @@ impl Records {
             }
             Some(record) => Ok(record),
             None => {
-                let how =
+                let end_reason =
                     lock(&self.routes).ended.clone().unwrap_or_else(|| "its stream was cut".into());
-                Err(TrafficError::Ended { doing: self.doing.clone(), how })
+                Err(TrafficError::Ended { doing: self.doing.clone(), how: end_reason })
             }
         }
     }
@@ -207,9 +212,9 @@ impl Drop for Records {
     }
 }
 
-pub(super) fn unexpected_record(doing: &str, record: &RecordBody) -> TrafficError {
+pub(super) fn unexpected_record(description: &str, record: &RecordBody) -> TrafficError {
     TrafficError::Agent {
-        doing: doing.into(),
+        doing: description.into(),
         reason: format!("the agent sent {record:?}, which does not belong here"),
     }
 }
@@ -218,16 +223,16 @@ pub(super) fn unexpected_record(doing: &str, record: &RecordBody) -> TrafficErro
 async fn route_records(mut output: AgentOutput, routes: Arc<Mutex<Routes>>) {
     let mut line = Vec::new();
     let end_reason = loop {
-        let AgentRecord { id, what } = match read_record(&mut output, &mut line).await {
+        let AgentRecord { id, what: body } = match read_record(&mut output, &mut line).await {
             Ok(record) => record,
             Err(reason) => break reason,
         };
 
         let mut routes = lock(&routes);
-        let is_last = matches!(what, RecordBody::Done);
+        let is_last = matches!(body, RecordBody::Done);
         // A record is dropped if its request is no longer awaited.
         if let Some(sender) = routes.open.get(&id) {
-            let _ = sender.send(what);
+            let _ = sender.send(body);
         }
         if is_last {
             routes.open.remove(&id);
@@ -256,8 +261,8 @@ async fn read_record(output: &mut AgentOutput, line: &mut Vec<u8>) -> Result<Age
     match serde_json::from_slice(line) {
         Ok(record) => Ok(record),
         Err(error) => {
-            let start = String::from_utf8_lossy(&line[..length.min(MAX_QUOTED_BYTES)]);
-            Err(format!("it sent something that is no record: {error}: {start:?}"))
+            let excerpt = String::from_utf8_lossy(&line[..length.min(MAX_QUOTED_BYTES)]);
+            Err(format!("it sent something that is no record: {error}: {excerpt:?}"))
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Lists and calls the tools of MCP (Model Context Protocol) servers, as their real clients do.
 //!
-//! It uses the client of the `rmcp` crate, with a transport that sends each HTTP request through
-//! the client pod.
+//! Scenarios use this to test an MCP server that depends on Redis. It uses the client of the `rmcp`
+//! crate, with a transport that sends each HTTP request through the *agent*: the program that
+//! `Client` runs in a client pod.
 
 use super::{Client, HttpAnswer, HttpRequest, Limits, TrafficError};
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -32,7 +33,8 @@ use std::{
 };
 
 const SESSION_HEADER: &str = "mcp-session-id";
-/// Longer than the 30 seconds for which connection pools usually wait for a database.
+/// The timeouts of each HTTP request. The one for the answer is longer than the 30 seconds for
+/// which connection pools usually wait for a database.
 const LIMITS: Limits = Limits { answer_ms: 45_000, ..Limits::PATIENT };
 /// The number of characters that an error message quotes from the body of an answer.
 const MAX_QUOTED_CHARS: usize = 200;
@@ -50,7 +52,7 @@ pub enum ToolCallResult {
     Failed(String),
 }
 
-/// The released name.
+/// The name under which [`ToolCallResult`] was released, kept for existing code.
 pub use self::ToolCallResult as Called;
 
 impl fmt::Display for ToolCallResult {
@@ -98,7 +100,7 @@ pub enum ToolListResult {
     Unreached(String),
 }
 
-/// The released name.
+/// The name under which [`ToolListResult`] was released, kept for existing code.
 pub use self::ToolListResult as Listed;
 
 impl Client {
@@ -177,13 +179,13 @@ impl Client {
         let config = StreamableHttpClientTransportConfig::with_uri(endpoint.url.as_str());
         let http_client = PodHttpClient { client: self.clone(), headers: endpoint.headers.clone() };
         let transport = StreamableHttpClientTransport::with_client(http_client, config);
-        let doing = format!("a request to {}", endpoint.url);
+        let description = format!("a request to {}", endpoint.url);
 
         let answer = match ClientConfig::default().serve(transport).await {
             Ok(mut session) => {
                 let answer = request(session.peer().clone()).await;
                 session.close().await.map_err(|error| TrafficError::Agent {
-                    doing: doing.clone(),
+                    doing: description.clone(),
                     reason: error.to_string(),
                 })?;
                 Ok(answer)
@@ -195,7 +197,10 @@ impl Client {
         };
 
         if self.has_ended() {
-            return Err(TrafficError::Ended { doing, how: "the client pod is gone".into() });
+            return Err(TrafficError::Ended {
+                doing: description,
+                how: "the client pod is gone".into(),
+            });
         }
         Ok(answer)
     }
@@ -206,6 +211,7 @@ impl Client {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{reason}")]
 struct HttpFailure {
+    /// The HTTP status, if a server answered.
     status: Option<u16>,
     reason: String,
 }
@@ -214,8 +220,8 @@ impl HttpFailure {
     /// Describes an answer that is not MCP by its status and the start of its body.
     fn from_answer(answer: &HttpAnswer) -> Self {
         let body = String::from_utf8_lossy(&answer.body);
-        let start: String = body.chars().take(MAX_QUOTED_CHARS).collect();
-        let words: Vec<&str> = start.split_whitespace().collect();
+        let excerpt: String = body.chars().take(MAX_QUOTED_CHARS).collect();
+        let words: Vec<&str> = excerpt.split_whitespace().collect();
         let reason = format!("status {}: {}", answer.status, words.join(" "));
         Self { status: Some(answer.status), reason }
     }
@@ -268,6 +274,8 @@ struct PodHttpClient {
 type McpHttpError = StreamableHttpError<HttpFailure>;
 
 impl PodHttpClient {
+    /// Sends one HTTP request of a session. It follows a redirect only to add or remove the URL's
+    /// final slash.
     async fn send(
         &self,
         method: &str,
@@ -276,9 +284,10 @@ impl PodHttpClient {
         headers: &HashMap<HeaderName, HeaderValue>,
         body: Vec<u8>,
     ) -> Result<HttpAnswer, McpHttpError> {
-        let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+        let header_text =
+            |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
         let mut headers: Vec<(String, String)> =
-            headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
+            headers.iter().map(|(name, value)| (name.to_string(), header_text(value))).collect();
         headers.push(("Accept".into(), "application/json, text/event-stream".into()));
         if let Some(session) = session {
             headers.push((SESSION_HEADER.into(), session.into()));
@@ -303,7 +312,9 @@ impl PodHttpClient {
     async fn exchange(&self, request: &HttpRequest) -> Result<HttpAnswer, McpHttpError> {
         let reason = match self.client.http(request).await {
             Ok(Ok(answer)) => return Ok(answer),
+            // No complete answer came from the server.
             Ok(Err(reason)) => reason,
+            // The agent is gone.
             Err(error) => error.to_string(),
         };
         Err(StreamableHttpError::Client(HttpFailure { status: None, reason }))
@@ -326,7 +337,7 @@ impl StreamableHttpClient for PodHttpClient {
         uri: Arc<str>,
         message: ClientJsonRpcMessage,
         session_id: Option<Arc<str>>,
-        _: Option<String>,
+        _auth_header: Option<String>,
         headers: HashMap<HeaderName, HeaderValue>,
     ) -> Result<StreamableHttpPostResponse, McpHttpError> {
         let body = serde_json::to_vec(&message)?;
@@ -361,7 +372,7 @@ impl StreamableHttpClient for PodHttpClient {
         &self,
         uri: Arc<str>,
         session_id: Arc<str>,
-        _: Option<String>,
+        _auth_header: Option<String>,
         headers: HashMap<HeaderName, HeaderValue>,
     ) -> Result<(), McpHttpError> {
         self.send("DELETE", &uri, Some(&session_id), &headers, Vec::new()).await.map(drop)
@@ -371,11 +382,11 @@ impl StreamableHttpClient for PodHttpClient {
     /// client.
     async fn get_stream(
         &self,
-        _: Arc<str>,
-        _: Option<Arc<str>>,
-        _: Option<String>,
-        _: Option<String>,
-        _: HashMap<HeaderName, HeaderValue>,
+        _uri: Arc<str>,
+        _session_id: Option<Arc<str>>,
+        _last_event_id: Option<String>,
+        _auth_header: Option<String>,
+        _headers: HashMap<HeaderName, HeaderValue>,
     ) -> Result<BoxStream<'static, Result<Sse, SseError>>, McpHttpError> {
         Err(StreamableHttpError::ServerDoesNotSupportSse)
     }

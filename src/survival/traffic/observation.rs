@@ -1,7 +1,9 @@
 //! Polls servers from the client pod while faults happen, and records their roles over time.
 //!
 //! The record shows on one clock which server was master, which accepted writes, and which master
-//! the Sentinels reported.
+//! the Sentinels reported. The *agent*, the program in the client pod, does the polling and sends
+//! *records* back. [`Client::observe`] starts it, and [`Observing::stop`] collects the records into
+//! an [`Observation`].
 
 use super::{
     Client, Endpoint, TrafficError,
@@ -25,7 +27,7 @@ pub struct Span {
     pub server: String,
     /// Whether the server is a Sentinel.
     pub sentinel: bool,
-    /// The role that the server reported.
+    /// The role that the server reported, or `Silent` if it did not answer.
     #[serde(flatten)]
     pub standing: ServerState,
     /// When it first reported this role, in nanoseconds since the epoch by the agent's clock.
@@ -109,8 +111,9 @@ impl<'o> WritablePeriod<'o> {
 /// A running observation of servers. If it is dropped, the polling goes on until the agent ends.
 pub struct Observing {
     client: Client,
+    /// The agent's answers to the request that started the polling.
     records: Records,
-    /// In the order of the request. The agent refers to a server by its index.
+    /// The servers in the order of the request. The agent refers to a server by its index.
     servers: Vec<ObservedServer>,
 }
 
@@ -145,11 +148,11 @@ impl Client {
     /// # Errors
     /// The agent is gone.
     pub async fn observe(&self, servers: Vec<Observable>) -> Result<Observing, TrafficError> {
-        let mut observed = Vec::new();
-        let mut requested = Vec::new();
+        let mut observed_servers = Vec::new();
+        let mut poll_targets = Vec::new();
         for Observable { name, endpoint, host, sentinel_of } in servers {
-            observed.push(ObservedServer { name, is_sentinel: sentinel_of.is_some() });
-            requested.push(ObserveTarget {
+            observed_servers.push(ObservedServer { name, is_sentinel: sentinel_of.is_some() });
+            poll_targets.push(ObserveTarget {
                 address: self.agent_address(&endpoint),
                 name: host.map(|host| self.translate_host(&host)),
                 sentinel_of,
@@ -157,9 +160,9 @@ impl Client {
         }
 
         let every_ms = u64::try_from(POLL_INTERVAL.as_millis()).unwrap_or(u64::MAX);
-        let op = Op::Observe { servers: requested, every_ms, limits: Limits::default() };
-        let records = self.link.request("observing", op).await?;
-        Ok(Observing { client: self.clone(), records, servers: observed })
+        let operation = Op::Observe { servers: poll_targets, every_ms, limits: Limits::default() };
+        let records = self.link.request("observing", operation).await?;
+        Ok(Observing { client: self.clone(), records, servers: observed_servers })
     }
 }
 
@@ -173,10 +176,11 @@ impl Observing {
 
         let zero_unix_ns = self.client.link.zero_unix_ns;
         let mut observation = Observation::default();
+        let record_timeout = Limits::default().total_timeout() + STOP_GRACE;
         loop {
-            match self.records.next_within(Limits::default().total_timeout() + STOP_GRACE).await? {
-                RecordBody::Observed(Observed { server, standing, from_ns, until_ns }) => {
-                    let server = self.server_at(server);
+            match self.records.next_within(record_timeout).await? {
+                RecordBody::Observed(Observed { server: index, standing, from_ns, until_ns }) => {
+                    let server = self.server_at(index);
                     observation.spans.push(Span {
                         server: server.name,
                         sentinel: server.is_sentinel,
@@ -185,9 +189,9 @@ impl Observing {
                         until_unix_ns: zero_unix_ns + until_ns,
                     });
                 }
-                RecordBody::Published { server, channel, message, at_ns } => {
+                RecordBody::Published { server: index, channel, message, at_ns } => {
                     observation.published.push(Published {
-                        sentinel: self.server_at(server).name,
+                        sentinel: self.server_at(index).name,
                         channel,
                         message,
                         at_unix_ns: zero_unix_ns + at_ns,

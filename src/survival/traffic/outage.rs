@@ -1,7 +1,8 @@
-//! Finds the outages in a ledger from its failed writes.
+//! Finds the outages in a *ledger*, the list of all writes that the test clients sent, from the
+//! writes that failed. All times come from the clock of the *agent*, the program in the client pod.
 //!
-//! Reports do not take their times from here. They use `survival::outage`, which also counts waits
-//! and skipped delays.
+//! Reports do not take their times from here. They use `survival::outage`, which also counts slow
+//! writes, and the probe delays that a run skipped to save time.
 
 use super::{Comparison, Loss, Write, agent::wire::Fate};
 use serde::Serialize;
@@ -26,8 +27,8 @@ pub struct Outage {
     pub unknown: usize,
     /// The error message of the first failed write.
     pub reason: String,
-    /// The writes that a comparison found lost, which may be zero. `None` if no comparison was
-    /// made.
+    /// The acknowledged writes that a comparison with the data in Redis found lost; their number
+    /// may be zero. `None` if no comparison was made.
     pub loss: Option<Loss>,
 }
 
@@ -38,23 +39,23 @@ impl Outage {
     pub fn of<'w>(writes: impl IntoIterator<Item = &'w Write>) -> Option<Self> {
         let mut writes: Vec<&Write> = writes.into_iter().collect();
         writes.sort_by_key(|write| write.sent_unix_ns);
-        let missed: Vec<&Write> =
+        let failed: Vec<&Write> =
             writes.iter().copied().filter(|write| write.is_missed()).collect();
-        let first_missed = missed.first()?;
-        let last_missed = missed.last()?;
+        let first_failed = failed.first()?;
+        let last_failed = failed.last()?;
 
-        let settled_unix_ns = first_acknowledged_after(&writes, last_missed);
+        let settled_unix_ns = first_acknowledged_after(&writes, last_failed);
         Some(Self {
-            began_unix_ns: first_missed.sent_unix_ns,
-            first_acknowledged_unix_ns: first_acknowledged_after(&writes, first_missed),
+            began_unix_ns: first_failed.sent_unix_ns,
+            first_acknowledged_unix_ns: first_acknowledged_after(&writes, first_failed),
             settled_unix_ns,
             recovered: settled_unix_ns.is_some(),
-            refused: missed
+            refused: failed
                 .iter()
                 .filter(|write| matches!(write.fate, Fate::Refused { .. }))
                 .count(),
-            unknown: missed.iter().filter(|write| write.is_unknown()).count(),
-            reason: first_missed.failure_reason().unwrap_or_default().to_owned(),
+            unknown: failed.iter().filter(|write| write.is_unknown()).count(),
+            reason: first_failed.failure_reason().unwrap_or_default().to_owned(),
             loss: None,
         })
     }
@@ -91,7 +92,7 @@ impl Outage {
     }
 
     fn has_ended_by(&self, unix_ns: u64) -> bool {
-        self.settled_unix_ns.is_some_and(|settled| settled <= unix_ns)
+        self.settled_unix_ns.is_some_and(|ended_unix_ns| ended_unix_ns <= unix_ns)
     }
 
     /// Returns the longest outage. An outage without an end counts as the longest.
@@ -104,15 +105,17 @@ impl Outage {
     /// between the end of the previous outage and the end of this one. The last outage also takes
     /// all later writes.
     fn assign_losses(outages: &mut [Self], comparison: &Comparison) {
-        let count = outages.len();
-        let mut from = 0;
+        let outage_count = outages.len();
+        let mut from_unix_ns = 0;
         for (index, outage) in outages.iter_mut().enumerate() {
-            let is_last = index + 1 == count;
-            let until = if is_last { u64::MAX } else { outage.settled_unix_ns.unwrap_or(u64::MAX) };
-            let missed = comparison.missed_unix_ns.iter().copied();
-            outage.loss =
-                Some(Loss::from_times(missed.filter(|time| (from..until).contains(time))));
-            from = until;
+            let is_last = index + 1 == outage_count;
+            let until_unix_ns =
+                if is_last { u64::MAX } else { outage.settled_unix_ns.unwrap_or(u64::MAX) };
+            let lost_write_times = comparison.missed_unix_ns.iter().copied();
+            outage.loss = Some(Loss::from_times(
+                lost_write_times.filter(|time| (from_unix_ns..until_unix_ns).contains(time)),
+            ));
+            from_unix_ns = until_unix_ns;
         }
     }
 
@@ -120,8 +123,9 @@ impl Outage {
     /// failures (the RTO). Returns `None` if the outage has not ended.
     #[must_use]
     pub fn recovery_time(&self) -> Option<Duration> {
-        self.settled_unix_ns
-            .map(|settled| Duration::from_nanos(settled.saturating_sub(self.began_unix_ns)))
+        self.settled_unix_ns.map(|ended_unix_ns| {
+            Duration::from_nanos(ended_unix_ns.saturating_sub(self.began_unix_ns))
+        })
     }
 
     /// Returns the time from the first lost write until the outage began (the RPO), or zero if

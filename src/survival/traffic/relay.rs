@@ -1,7 +1,8 @@
 //! Relays a local TCP connection through the client pod.
 //!
-//! The agent opens the connection to Redis from inside the pod. The traffic therefore uses the
-//! pod's DNS resolver and goes through the cluster's Services and policies.
+//! The *agent*, the program in that pod, opens the connection to Redis. The traffic therefore uses
+//! the pod's DNS resolver and goes through the cluster's Services and policies. Bytes travel to the
+//! agent as requests, and come back as *records*, the agent's answers.
 
 use super::{
     Client, Endpoint, TrafficError,
@@ -32,17 +33,18 @@ impl Client {
         endpoint: &Endpoint,
         former_masters: broadcast::Receiver<SocketAddr>,
     ) -> Result<(), TrafficError> {
-        let op =
+        let operation =
             Op::Relay { address: self.agent_address(endpoint), limits: Limits::THROUGH_SERVICE };
-        let mut records = self.link.request(format!("relaying to {endpoint}"), op).await?;
+        let mut records = self.link.request(format!("relaying to {endpoint}"), operation).await?;
 
-        let relayed = self.forward_both_ways(&mut socket, &mut records, former_masters).await;
+        let relay_result = self.forward_both_ways(&mut socket, &mut records, former_masters).await;
 
         drop(socket);
-        let stopped = self.stop(records.id).await;
-        relayed.and(stopped)
+        let stop_result = self.stop(records.id).await;
+        relay_result.and(stop_result)
     }
 
+    /// Waits until the agent has connected, and then forwards bytes in both directions.
     async fn forward_both_ways(
         &self,
         socket: &mut TcpStream,
@@ -69,7 +71,8 @@ impl Client {
         loop {
             let Ok(length) = reader.read(&mut buffer).await else { return };
 
-            // At the end of the input, the empty chunk closes this direction at the server too.
+            // At the end of the input, the chunk is empty. The agent then closes the sending
+            // direction of its own connection too.
             if let Err(error) = self.send_chunk(relay_id, buffer[..length].to_vec()).await {
                 tracing::debug!(%error, "the server takes no more");
                 break;
@@ -89,8 +92,8 @@ impl Client {
     async fn send_chunk(&self, relay_id: u64, bytes: Vec<u8>) -> anyhow::Result<()> {
         let client = self.clone();
         let sending = async move {
-            let op = Op::Send { relay: relay_id, bytes: Bytes(bytes) };
-            let mut records = client.link.request("sending", op).await?;
+            let operation = Op::Send { relay: relay_id, bytes: Bytes(bytes) };
+            let mut records = client.link.request("sending", operation).await?;
             records.next().await
         };
         tokio::spawn(sending).await??;

@@ -1,7 +1,12 @@
-//! Checks the writes to one stream against the stream that Redis holds.
+//! Checks the writes to one stream against the stream that Redis holds after a fault.
 //!
 //! It checks the entries with their ids and order, the consumer groups, their deliveries and their
-//! pending entries. Data that Redis holds although no client wrote it is called a phantom.
+//! pending entries. A *write* is any command that changes the stream, including `XREADGROUP` (a
+//! *delivery*) and `XACK`. Its `Fate` is acknowledged by Redis, refused, or *unknown* if no answer
+//! came. Data that Redis holds although no client wrote it is called a *phantom*.
+//!
+//! The writes come from the *agent*, the program in the client pod. If an agent died, it may have
+//! sent writes that it never reported; its writes are then *incomplete*.
 
 use super::{
     Write,
@@ -13,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 /// Counts each write as kept, lost or changed. `writes` are all writes to the key, in the order in
 /// which they were sent.
 pub(super) fn check_writes(
-    judge: &mut ComparisonBuilder,
+    comparison: &mut ComparisonBuilder,
     db: u32,
     key: &str,
     writes: &[&Write],
@@ -28,36 +33,43 @@ pub(super) fn check_writes(
                 entries: entries.iter().map(|(id, content)| (*id, content)).collect(),
                 groups: groups.iter().map(|group| (group.name.as_str(), group)).collect(),
             };
-            let acknowledged_ids = stream.check_acknowledged_entries(judge);
-            stream.check_other_entries(judge, &acknowledged_ids);
-            stream.check_groups(judge);
+            let acknowledged_ids = stream.check_acknowledged_entries(comparison);
+            stream.check_other_entries(comparison, &acknowledged_ids);
+            stream.check_groups(comparison);
         }
-        StoredValue::Nothing => count_all_as_lost(judge, writes, "the stream is gone"),
+        StoredValue::Nothing => count_all_as_lost(comparison, writes, "the stream is gone"),
         StoredValue::String { .. } => {
-            judge.record_phantom(db, key, "a string is there, where a stream was written".into());
-            count_all_as_lost(judge, writes, "a string is there");
+            comparison.record_phantom(
+                db,
+                key,
+                "a string is there, where a stream was written".into(),
+            );
+            count_all_as_lost(comparison, writes, "a string is there");
         }
         StoredValue::Other { of_type } => {
-            judge.record_phantom(
+            comparison.record_phantom(
                 db,
                 key,
                 format!("a {of_type} is there, where a stream was written"),
             );
-            count_all_as_lost(judge, writes, "something else is there");
+            count_all_as_lost(comparison, writes, "something else is there");
         }
     }
 }
 
-fn count_all_as_lost(judge: &mut ComparisonBuilder, writes: &[&Write], reason: &str) {
+fn count_all_as_lost(comparison: &mut ComparisonBuilder, writes: &[&Write], reason: &str) {
     for write in writes {
         match &write.fate {
             Fate::Acknowledged => {
-                judge.record_lost(
+                comparison.record_lost(
                     write,
                     format!("{} was acknowledged, {reason}", describe(&write.kind)),
                 );
             }
-            Fate::Unknown { .. } => judge.record_unanswered(false),
+            Fate::Unknown { .. } => {
+                let is_stored = false;
+                comparison.record_unanswered(is_stored);
+            }
             Fate::Refused { .. } => {}
         }
     }
@@ -75,18 +87,19 @@ struct StoredStream<'a> {
 impl StoredStream<'_> {
     /// Checks that each acknowledged `XADD` is stored with its value and in order. Returns the ids
     /// that were acknowledged.
-    fn check_acknowledged_entries(&self, judge: &mut ComparisonBuilder) -> BTreeSet<EntryId> {
+    fn check_acknowledged_entries(&self, comparison: &mut ComparisonBuilder) -> BTreeSet<EntryId> {
         let mut acknowledged_ids = BTreeSet::new();
         let mut highest_id = EntryId::default();
         for write in self.writes {
+            // Only an acknowledged `XADD` has an entry id.
             let WriteKind::Add { content, entry: Some(id) } = &write.kind else { continue };
             acknowledged_ids.insert(*id);
 
             match self.entries.get(id) {
-                None => judge
+                None => comparison
                     .record_lost(write, format!("entry {id} was acknowledged and is not there")),
                 Some(stored) if *stored != content => {
-                    judge.record_changed(
+                    comparison.record_changed(
                         write,
                         format!("entry {id} was {content}, {stored} is there"),
                     );
@@ -95,9 +108,9 @@ impl StoredStream<'_> {
                     let detail = format!(
                         "entry {id} was acknowledged after {highest_id} and stands before it"
                     );
-                    judge.record_changed(write, detail);
+                    comparison.record_changed(write, detail);
                 }
-                Some(_) => judge.record_kept(),
+                Some(_) => comparison.record_kept(),
             }
             highest_id = highest_id.max(*id);
         }
@@ -108,7 +121,7 @@ impl StoredStream<'_> {
     /// explain one such entry. The rest are phantoms.
     fn check_other_entries(
         &self,
-        judge: &mut ComparisonBuilder,
+        comparison: &mut ComparisonBuilder,
         acknowledged_ids: &BTreeSet<EntryId>,
     ) {
         // Maps the value of each unknown write to whether it was found in the stream.
@@ -126,27 +139,31 @@ impl StoredStream<'_> {
             match unknown_writes.get_mut(content) {
                 Some(is_stored) if !*is_stored => *is_stored = true,
                 Some(_) => {
-                    judge.record_phantom(
+                    comparison.record_phantom(
                         self.db,
                         self.key,
                         format!("entry {id} is there a second time"),
                     );
                 }
-                None if judge.is_unreported_write(content) => judge.record_unanswered(true),
+                None if comparison.is_unreported_write(content) => {
+                    let is_stored = true;
+                    comparison.record_unanswered(is_stored);
+                }
                 None => {
                     let detail =
                         format!("entry {id} with {content} is there, and no client added it");
-                    judge.record_phantom(self.db, self.key, detail);
+                    comparison.record_phantom(self.db, self.key, detail);
                 }
             }
         }
 
         for is_stored in unknown_writes.into_values() {
-            judge.record_unanswered(is_stored);
+            comparison.record_unanswered(is_stored);
         }
     }
 
-    fn check_groups(&self, judge: &mut ComparisonBuilder) {
+    /// Checks the writes to each consumer group, and reports the groups that no client created.
+    fn check_groups(&self, comparison: &mut ComparisonBuilder) {
         let mut histories: BTreeMap<&str, GroupHistory<'_>> = BTreeMap::new();
         for write in self.writes {
             if let Some(name) = group_name(&write.kind) {
@@ -157,18 +174,18 @@ impl StoredStream<'_> {
         for (name, history) in &histories {
             let group = self.groups.get(name).copied();
             for write in &history.writes {
-                self.check_group_write(judge, write, group, history);
+                self.check_group_write(comparison, write, group, history);
             }
             if let Some(group) = group {
-                self.check_pending_entries(judge, group, history);
+                self.check_pending_entries(comparison, group, history);
             }
         }
 
         for name in self.groups.keys() {
             let may_be_ours = histories.get(name).is_some_and(|history| history.may_be_created);
-            if !may_be_ours && !judge.is_incomplete(self.writes) {
+            if !may_be_ours && !comparison.is_incomplete(self.writes) {
                 let detail = format!("group {name} is there, and no client made it");
-                judge.record_phantom(self.db, self.key, detail);
+                comparison.record_phantom(self.db, self.key, detail);
             }
         }
     }
@@ -176,7 +193,7 @@ impl StoredStream<'_> {
     /// Reports each pending entry that cannot have been delivered to a client.
     fn check_pending_entries(
         &self,
-        judge: &mut ComparisonBuilder,
+        comparison: &mut ComparisonBuilder,
         group: &Group,
         history: &GroupHistory<'_>,
     ) {
@@ -186,11 +203,11 @@ impl StoredStream<'_> {
 
         let name = &group.name;
         for id in &group.pending {
-            if !history.delivered.contains(id) && !judge.is_incomplete(self.writes) {
+            if !history.delivered.contains(id) && !comparison.is_incomplete(self.writes) {
                 let detail = format!(
                     "entry {id} is pending in group {name}, and was delivered to no client"
                 );
-                judge.record_phantom(self.db, self.key, detail);
+                comparison.record_phantom(self.db, self.key, detail);
             }
         }
     }
@@ -199,13 +216,13 @@ impl StoredStream<'_> {
     /// the group.
     fn check_group_write(
         &self,
-        judge: &mut ComparisonBuilder,
+        comparison: &mut ComparisonBuilder,
         write: &Write,
         group: Option<&Group>,
         history: &GroupHistory<'_>,
     ) {
         let loss = match group {
-            Some(group) => self.explain_loss(judge, write, group, history),
+            Some(group) => self.explain_loss(comparison, write, group, history),
             None => Some("the group is gone".to_owned()),
         };
 
@@ -215,11 +232,12 @@ impl StoredStream<'_> {
                 // A delivery that never happened looks like one whose reply was lost, so an unknown
                 // delivery never counts as stored.
                 let is_delivery = matches!(write.kind, WriteKind::Deliver { .. });
-                judge.record_unanswered(loss.is_none() && !is_delivery);
+                let is_stored = loss.is_none() && !is_delivery;
+                comparison.record_unanswered(is_stored);
             }
-            (Fate::Acknowledged, None) => judge.record_kept(),
+            (Fate::Acknowledged, None) => comparison.record_kept(),
             (Fate::Acknowledged, Some(loss)) => {
-                judge.record_lost(
+                comparison.record_lost(
                     write,
                     format!("{} was acknowledged, {loss}", describe(&write.kind)),
                 );
@@ -231,7 +249,7 @@ impl StoredStream<'_> {
     /// is intact.
     fn explain_loss(
         &self,
-        judge: &ComparisonBuilder,
+        comparison: &ComparisonBuilder,
         write: &Write,
         group: &Group,
         history: &GroupHistory<'_>,
@@ -241,7 +259,7 @@ impl StoredStream<'_> {
                 // A writer sends `XACK` for a delivery before it asks for the next one. So if its
                 // agent died, only the last delivery can have an `XACK` that was never reported.
                 let is_last = history.last_delivery == Some((write.seed, write.number));
-                let may_be_acked = judge.is_incomplete(&[write]) && is_last;
+                let may_be_acked = comparison.is_incomplete(&[write]) && is_last;
                 self.explain_lost_delivery(entries, group, history, may_be_acked)
             }
             WriteKind::Acknowledge { entries, .. } => {
@@ -313,17 +331,20 @@ impl StoredStream<'_> {
     }
 }
 
-/// A summary of the ledger's writes to one consumer group.
+/// A summary of the writes that clients sent to one consumer group.
 #[derive(Default)]
 struct GroupHistory<'a> {
     writes: Vec<&'a Write>,
     /// Whether a client sent an `XGROUP CREATE` that was not refused.
     may_be_created: bool,
+    /// The entries of each acknowledged `XREADGROUP`.
     delivered: BTreeSet<EntryId>,
     /// The entries of each `XACK` that succeeded or may have succeeded.
     acked: BTreeSet<EntryId>,
+    /// Whether an `XREADGROUP` got no answer, so that any entry may have been delivered.
     has_unknown_delivery: bool,
-    /// The seed and number of the last acknowledged delivery.
+    /// The seed and the number of the last acknowledged delivery. Together they identify that
+    /// write.
     last_delivery: Option<(u64, u64)>,
 }
 

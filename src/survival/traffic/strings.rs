@@ -1,7 +1,8 @@
-//! Checks the writes to one string key against the value that Redis holds.
+//! Checks the writes to one string key against the value that Redis holds after a fault.
 //!
 //! The key must hold the value of the last acknowledged write, or that of a later write whose
-//! result is unknown.
+//! result is *unknown* because no answer came. A value that no client wrote is called a *phantom*.
+//! The writes come from the *agent*, the program in the client pod.
 
 use super::{
     Write,
@@ -12,7 +13,7 @@ use super::{
 /// Counts each write as kept, lost or changed. `writes` are all writes to the key, in the order in
 /// which they were sent.
 pub(super) fn check_writes(
-    judge: &mut ComparisonBuilder,
+    comparison: &mut ComparisonBuilder,
     db: u32,
     key: &str,
     writes: &[&Write],
@@ -21,20 +22,25 @@ pub(super) fn check_writes(
     let stored_content = match stored {
         StoredValue::Nothing => None,
         StoredValue::String { content } => Some(content),
-        StoredValue::Stream { .. } => return check_wrong_type(judge, db, key, writes, "stream"),
-        StoredValue::Other { of_type } => return check_wrong_type(judge, db, key, writes, of_type),
+        StoredValue::Stream { .. } => {
+            return check_wrong_type(comparison, db, key, writes, "stream");
+        }
+        StoredValue::Other { of_type } => {
+            return check_wrong_type(comparison, db, key, writes, of_type);
+        }
     };
 
     let stored_write = stored_content.and_then(|content| find_write(writes, content));
     for write in writes.iter().filter(|write| write.is_unknown()) {
-        judge.record_unanswered(stored_write == Some(*write));
+        let is_stored = stored_write == Some(*write);
+        comparison.record_unanswered(is_stored);
     }
 
     let acknowledged: Vec<&Write> =
         writes.iter().copied().filter(|write| write.is_acknowledged()).collect();
     let Some(content) = stored_content else {
         for write in acknowledged {
-            judge.record_lost(
+            comparison.record_lost(
                 write,
                 format!("{} was acknowledged, the key is gone", describe(write)),
             );
@@ -44,19 +50,21 @@ pub(super) fn check_writes(
 
     match stored_write {
         Some(write) if write.is_acknowledged() || write.is_unknown() => {
-            check_rollback(judge, &acknowledged, write);
+            check_rollback(comparison, &acknowledged, write);
         }
         // An agent wrote the value and died before it could report the write.
-        None if judge.is_unreported_write(content) => {
-            judge.record_unanswered(true);
+        None if comparison.is_unreported_write(content) => {
+            let is_stored = true;
+            comparison.record_unanswered(is_stored);
             for _ in &acknowledged {
-                judge.record_kept();
+                comparison.record_kept();
             }
         }
         _ => {
-            let why = if stored_write.is_some() { "was refused" } else { "was sent by no client" };
-            judge.record_phantom(db, key, format!("{content} is there, and {why}"));
-            count_last_as_changed(judge, &acknowledged, content);
+            let reason =
+                if stored_write.is_some() { "was refused" } else { "was sent by no client" };
+            comparison.record_phantom(db, key, format!("{content} is there, and {reason}"));
+            count_last_as_changed(comparison, &acknowledged, content);
         }
     }
 }
@@ -68,44 +76,49 @@ fn find_write<'a>(writes: &[&'a Write], content: &Content) -> Option<&'a Write> 
 
 /// Counts the writes up to `stored_write` as kept, because they were only overwritten. Later ones
 /// were rolled back, and count as lost.
-fn check_rollback(judge: &mut ComparisonBuilder, acknowledged: &[&Write], stored_write: &Write) {
+fn check_rollback(
+    comparison: &mut ComparisonBuilder,
+    acknowledged: &[&Write],
+    stored_write: &Write,
+) {
     for write in acknowledged {
         if write.sent_unix_ns <= stored_write.sent_unix_ns {
-            judge.record_kept();
+            comparison.record_kept();
         } else {
             let detail = format!(
                 "{} was acknowledged, the earlier {} is there",
                 describe(write),
                 describe(stored_write)
             );
-            judge.record_lost(write, detail);
+            comparison.record_lost(write, detail);
         }
     }
 }
 
 /// Counts the last acknowledged write as changed to `content`, and the ones before it as kept.
 fn count_last_as_changed(
-    judge: &mut ComparisonBuilder,
+    comparison: &mut ComparisonBuilder,
     acknowledged: &[&Write],
     content: &Content,
 ) {
     let Some((last, overwritten)) = acknowledged.split_last() else { return };
 
     for _ in overwritten {
-        judge.record_kept();
+        comparison.record_kept();
     }
-    judge.record_changed(last, format!("{} was acknowledged, {content} is there", describe(last)));
+    comparison
+        .record_changed(last, format!("{} was acknowledged, {content} is there", describe(last)));
 }
 
 /// Counts the writes to a key that now holds something other than a string.
 fn check_wrong_type(
-    judge: &mut ComparisonBuilder,
+    comparison: &mut ComparisonBuilder,
     db: u32,
     key: &str,
     writes: &[&Write],
     type_name: &str,
 ) {
-    judge.record_phantom(
+    comparison.record_phantom(
         db,
         key,
         format!("a {type_name} is there, where only strings were written"),
@@ -114,9 +127,10 @@ fn check_wrong_type(
     for write in writes {
         if write.is_acknowledged() {
             let detail = format!("{} was acknowledged, a {type_name} is there", describe(write));
-            judge.record_changed(write, detail);
+            comparison.record_changed(write, detail);
         } else if write.is_unknown() {
-            judge.record_unanswered(false);
+            let is_stored = false;
+            comparison.record_unanswered(is_stored);
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Describes the data that clients write.
+//! Describes the data that the test clients write to Redis.
 //!
-//! A [`Workload`] keeps writing in the background and records each write. A [`Load`] sends one
-//! command for each number in a range, for example to fill Redis.
+//! A [`Workload`] is not a Kubernetes object here: it keeps writing in the background and records
+//! each write. A [`Load`] sends one command for each number in a range, for example to fill Redis.
+//! A [`Place`] is a database and a key pattern to write to.
 
 use super::agent::wire::{Limits, Load, Place, RedisAddress, WritePlan};
 use serde::Serialize;
@@ -20,7 +21,7 @@ pub enum WorkloadKind {
     Mixed,
 }
 
-/// The released name.
+/// The name under which [`WorkloadKind`] was released, kept for existing code.
 pub use self::WorkloadKind as Kind;
 
 impl WorkloadKind {
@@ -132,6 +133,8 @@ impl Workload {
         self
     }
 
+    /// Converts the workload to the request for the agent, the program that writes from the client
+    /// pod. `seed` is part of every value, and tells this workload's writes from those of others.
     pub(super) fn plan(&self, address: RedisAddress, seed: u64) -> WritePlan {
         WritePlan {
             address,

@@ -1,7 +1,8 @@
-//! Tracks a running workload: its progress while it runs, and its ledger when it ends.
+//! Tracks a running *workload*, a series of test writes to Redis: its progress while it runs, and
+//! its *ledger* when it ends. The ledger lists every write with its outcome (its `Fate`).
 //!
-//! The agent in the client pod does the writing and reports each write. A background task collects
-//! these reports in the ledger.
+//! The *agent*, the program in the client pod, does the writing and reports each write in a
+//! *record*. A background task, the *collector*, adds these reports to the ledger.
 
 use super::{
     Client, Ledger, Planned, TrafficError, Workload, Write,
@@ -66,6 +67,7 @@ pub struct Writing {
     client: Client,
     request_id: u64,
     stop_timeout: Duration,
+    /// Whether the workload ends by itself, after a fixed number of writes.
     has_count: bool,
     ledger: Arc<Mutex<Ledger>>,
     progress: watch::Receiver<Progress>,
@@ -79,6 +81,7 @@ impl fmt::Debug for Writing {
 }
 
 impl Writing {
+    /// Starts to collect the records of a workload that the agent has been asked to run.
     pub(super) fn start(client: Client, records: Records, workload: Workload, seed: u64) -> Self {
         let request_id = records.id;
         let stop_timeout = workload.limits.total_timeout() * 2 + STOP_GRACE;
@@ -129,8 +132,8 @@ impl Writing {
             return Ok(());
         }
 
-        let seen = self.progress.borrow().to_string();
-        Err(TrafficError::TooFew { wanted, waited: limit, seen })
+        let latest_progress = self.progress.borrow().to_string();
+        Err(TrafficError::TooFew { wanted, waited: limit, seen: latest_progress })
     }
 
     /// Waits until every writer has had a write acknowledged since its last failure. Returns
@@ -138,15 +141,16 @@ impl Writing {
     pub async fn settled(&self, limit: Duration) -> bool {
         let mut progress = self.progress.clone();
         let earlier_writes = lock(&self.ledger).writes.len();
-        let settled = async {
+        let until_settled = async {
             while !lock(&self.ledger).is_settled_since(earlier_writes) {
                 if progress.borrow_and_update().ended || progress.changed().await.is_err() {
+                    // No new write will come, so the earlier ones decide.
                     return lock(&self.ledger).is_settled_since(0);
                 }
             }
             true
         };
-        at_most(limit, "writes to come through again", settled).await.unwrap_or(false)
+        at_most(limit, "writes to come through again", until_settled).await.unwrap_or(false)
     }
 
     /// Stops the writers and waits for the results of their last writes. If the agent died, the
@@ -178,15 +182,16 @@ impl Writing {
 
     /// Waits until the collector has seen the last record, and returns the ledger.
     async fn wait_for_ledger(&mut self, limit: Duration) -> Result<Ledger, TrafficError> {
-        let Ok(joined) = timeout_at(Instant::now() + limit, &mut self.collector).await else {
+        let Ok(join_result) = timeout_at(Instant::now() + limit, &mut self.collector).await else {
             return Err(TrafficError::Silent { doing: "ending the writers".into(), waited: limit });
         };
-        let collected = joined.map_err(|error| TrafficError::Ended {
+        let collector_result = join_result.map_err(|error| TrafficError::Ended {
             doing: "writing".into(),
             how: error.to_string(),
         })?;
 
-        match collected {
+        // If the agent died, the ledger is returned all the same. It is marked as incomplete.
+        match collector_result {
             Ok(()) | Err(TrafficError::Ended { .. }) => Ok(self.so_far()),
             Err(error) => Err(error),
         }

@@ -1,8 +1,9 @@
-//! Sends a command from a feature file to Redis.
+//! Sends a command from a feature file to Redis. This is part of the agent, the program that runs
+//! in a client pod.
 //!
 //! The reply can keep its RESP 3 types, and a command with a cursor is repeated for all pages. A
-//! connection can stay open as a named session, so that a later command follows an earlier write on
-//! the same connection.
+//! connection can stay open as a named *session*, so that a later command follows an earlier write
+//! on the same connection.
 
 use super::{
     connection::{ExchangeError, RedisConnection},
@@ -33,6 +34,7 @@ impl Sessions {
         address: &RedisAddress,
         request: &CommandRequest,
     ) -> Vec<CommandOutcome> {
+        // The session's connection, if it is open, is the first one. The others are new.
         let must_resume = matches!(request.session, SessionMode::Resume(_));
         let (address, mut connections) = match self.take(&request.session).await {
             Some(session) if must_resume || is_same_login(&session.address, address) => {
@@ -112,7 +114,8 @@ async fn run_command(
     request: &CommandRequest,
 ) -> Result<ReplyTree, ExchangeError> {
     let paging_deadline = Instant::now() + request.limits.reply_timeout() / 2;
-    let mut args: Vec<Vec<u8>> = request.command.iter().map(|arg| arg.0.clone()).collect();
+    let mut args: Vec<Vec<u8>> =
+        request.command.iter().map(|argument| argument.0.clone()).collect();
 
     // The reply does not matter: after an error, the server continues in RESP 2.
     let resp_version = if request.wants_types { "3" } else { "2" };

@@ -2,6 +2,9 @@
 //!
 //! The difference matters when writes are checked later. A command that never left cannot have run,
 //! while one that was sent without a reply may have.
+//!
+//! This is part of the *agent*, the program that runs in a client pod. The *driver* is the main
+//! program, which sends requests to the agent.
 
 use super::{
     resp,
@@ -71,6 +74,8 @@ pub(super) struct RedisConnection {
     /// Bytes that have arrived but are not yet parsed.
     received: Vec<u8>,
     reply_timeout: Duration,
+    /// Maps a command in upper case to its name on this server. An empty name means that the
+    /// command is disabled.
     renamed_commands: BTreeMap<String, String>,
     /// The address that the host name resolved to.
     pub(super) peer: SocketAddr,
@@ -79,8 +84,9 @@ pub(super) struct RedisConnection {
 }
 
 impl RedisConnection {
-    /// Connects to the host and port of the address, with TLS if it asks for that, and sends the
-    /// handshake. The address's route is ignored.
+    /// Connects to the host and port of the address, with TLS if the address asks for that, and
+    /// sends the handshake. The address's `route`, which says how to find a master through
+    /// Sentinels or cluster redirects, is ignored.
     pub(super) async fn open(
         address: &RedisAddress,
         limits: Limits,
@@ -197,7 +203,8 @@ impl RedisConnection {
     ) -> Result<Value, ExchangeError> {
         let mut encoded = Vec::with_capacity(128);
         self.encode(args, &mut encoded);
-        let mut replies = self.exchange(&encoded, 1).await?;
+        let reply_count = 1;
+        let mut replies = self.exchange(&encoded, reply_count).await?;
         replies.pop().ok_or_else(|| ExchangeError::Unknown("no reply".into()))
     }
 
@@ -266,8 +273,9 @@ impl RedisConnection {
                     self.received.drain(..length);
                     return Ok(reply);
                 }
+                // The reply is still incomplete.
                 Ok(None) => {}
-                Err(error) => return Err(ExchangeError::Unknown(error.0)),
+                Err(resp::NotResp(reason)) => return Err(ExchangeError::Unknown(reason)),
             }
             self.receive_more(deadline).await.map_err(ExchangeError::Unknown)?;
         }
@@ -308,7 +316,7 @@ async fn open_stream(
     let tls_handshake = Transport::new(socket, address.tls.as_ref(), &address.host);
     match timeout_at(deadline, tls_handshake).await {
         Ok(stream) => Ok((stream?, peer)),
-        // A Redis without TLS takes the first bytes of TLS for a command, and waits for its end.
+        // A Redis without TLS reads the first bytes of TLS as a command, and waits for the rest.
         Err(_) => Err(format!(
             "no answer to a TLS handshake (the server may not speak TLS) within {timeout:?}"
         )),

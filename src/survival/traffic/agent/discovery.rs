@@ -1,7 +1,9 @@
-//! Finds the master through Sentinels or cluster redirects.
+//! Finds the master through Sentinels or cluster redirects, and connects to it. This is part of the
+//! agent, the program that runs in a client pod.
 //!
 //! Several servers are asked concurrently, so that one that is gone causes no wait. Nothing here
-//! sends a write.
+//! sends a write. A parameter named `login` is an address that supplies the credentials and the TLS
+//! settings; its host and port are replaced for each server.
 
 use super::{
     connection::{ExchangeError, RedisConnection, UNRESOLVED, is_unavailable},
@@ -18,8 +20,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// The delay before the next server is asked. A healthy server has answered by then, which leaves
-/// the others their time for a failover.
+/// The delay before the next server is asked. A healthy server has answered by then, so the others
+/// are not asked and keep their time for a failover.
 const HEAD_START: Duration = Duration::from_millis(10);
 /// The same delay with TLS, where each attempt costs a handshake.
 const HEAD_START_OVER_TLS: Duration = Duration::from_millis(100);
@@ -56,8 +58,8 @@ async fn race<T>(
     limits: Limits,
 ) -> Result<T, String> {
     // Begin with a random server, because an isolated one keeps reporting an old master.
-    let first = random_index(attempts.len());
-    attempts.rotate_left(first);
+    let first_index = random_index(attempts.len());
+    attempts.rotate_left(first_index);
 
     let head_start = if login.tls.is_some() { HEAD_START_OVER_TLS } else { HEAD_START };
     let mut running = FuturesUnordered::new();
@@ -73,8 +75,9 @@ async fn race<T>(
         match result {
             Ok(success) => return Ok(success),
             Err(error) if errors.contains(&error) => {}
-            // Redis' own error goes first in the message. Waiting for dead nodes after it would
-            // lengthen the measured outage.
+            // A node has answered that the cluster is down. That error goes first in the message.
+            // The deadline is shortened, because waiting for dead nodes now would lengthen the
+            // measured outage.
             Err(error) if error.starts_with("CLUSTERDOWN") => {
                 deadline = deadline.min(Instant::now() + delay + limits.connect_timeout() / 10);
                 errors.insert(0, error);
@@ -134,11 +137,12 @@ async fn resolve(mut address: RedisAddress, limits: Limits) -> std::io::Result<V
     Ok(peers.map(|peer| address.with_server(&peer.ip().to_string(), peer.port())).collect())
 }
 
-/// Returns the login for a server that a Sentinel or a cluster node reported. The server's
-/// certificate must be valid for the reported host.
+/// Returns the address of a server that a Sentinel or a cluster node reported, with the credentials
+/// of `login`. The server's certificate must be valid for the reported host.
 fn announced_address(login: &RedisAddress, host: &str, port: u16) -> RedisAddress {
     let mut address = login.with_server(host, port);
     if let Some(tls) = &mut address.tls {
+        // Without a fixed name, TLS expects the host that is connected to.
         tls.trust.name = None;
     }
     address
@@ -146,28 +150,28 @@ fn announced_address(login: &RedisAddress, host: &str, port: u16) -> RedisAddres
 
 /// Returns the master's host and port, from the first Sentinel that knows them.
 async fn find_master(
-    name: &str,
+    master_name: &str,
     sentinels: &[(String, u16)],
     login: &RedisAddress,
     limits: Limits,
 ) -> Result<(String, u16), ExchangeError> {
     let asking = ask_any(sentinels, login, limits, |sentinel| async move {
-        let master = ask_sentinel(&sentinel, name, limits).await;
+        let master = ask_sentinel(&sentinel, master_name, limits).await;
         master.map_err(|reason| format!("{}:{} {reason}", sentinel.host, sentinel.port))
     });
     asking.await.map_err(|reason| {
-        ExchangeError::NotSent(format!("no Sentinel names the master {name}: {reason}"))
+        ExchangeError::NotSent(format!("no Sentinel names the master {master_name}: {reason}"))
     })
 }
 
 /// Asks one Sentinel for the master's host and port.
 async fn ask_sentinel(
     sentinel: &RedisAddress,
-    name: &str,
+    master_name: &str,
     limits: Limits,
 ) -> Result<(String, u16), String> {
     let mut connection = RedisConnection::open(sentinel, limits).await?;
-    let reply = connection.command(&["SENTINEL", "get-master-addr-by-name", name]).await?;
+    let reply = connection.command(&["SENTINEL", "get-master-addr-by-name", master_name]).await?;
     parse_host_and_port(&reply).ok_or_else(|| reply.to_json().to_string())
 }
 

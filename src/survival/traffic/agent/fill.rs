@@ -1,4 +1,5 @@
-//! Writes or counts batches of keys as fast as Redis accepts them.
+//! Writes or counts batches of keys as fast as Redis accepts them. This is part of the agent, the
+//! program that runs in a client pod, and serves the tests that fill Redis up to a limit.
 //!
 //! A batch is one `MSET` or `EXISTS`. The command is encoded only once, and each batch patches its
 //! number into the keys.
@@ -62,6 +63,7 @@ async fn send_batches(fill: &Fill, key_count: &mut u64) -> Result<(), ExchangeEr
             *key_count += match connection.read_reply(connection.reply_deadline()).await? {
                 Value::Error(message) => return Err(ExchangeError::NotSent(message)),
                 Value::Int(existing_keys) => existing_keys.unsigned_abs(),
+                // `MSET` replies OK.
                 _ => KEYS_PER_BATCH,
             };
         }
@@ -83,7 +85,9 @@ impl CommandTemplate {
         for index in 0..KEYS_PER_BATCH {
             args.push(key(&fill.prefix, PLACEHOLDER, index));
             if !fill.only_count {
-                args.push(value::generate("", 1, index, VALUE_BYTES));
+                // With an empty template, the value consists only of pseudo-random letters.
+                let seed = 1;
+                args.push(value::generate("", seed, index, VALUE_BYTES));
             }
         }
 

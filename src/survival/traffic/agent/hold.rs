@@ -1,7 +1,8 @@
 //! Simulates a slow client, which sends commands and never reads their replies.
 //!
 //! The replies stay in the server's output buffer, and so in its memory, until the request is
-//! stopped. A second connection watches the size of that buffer.
+//! stopped. A second connection watches the size of that buffer. This is part of the agent, the
+//! program that runs in a client pod and reports its results as *records* to a `RecordSink`.
 
 use super::{
     connection::{ExchangeError, RedisConnection},
@@ -31,14 +32,14 @@ pub(super) async fn run(
     };
 
     let mut held_bytes = 0;
-    let filled =
+    let fill_result =
         fill_output_buffer(&mut slow_client, &mut watcher, wanted_bytes, &mut held_bytes).await;
-    let broke = match filled {
+    let disconnect_reason = match fill_result {
         Ok(()) => None,
         Err(HoldError::Refused(reason)) => return sink.send(RecordBody::Failed { reason }).await,
         Err(HoldError::Disconnected(reason)) => Some(reason),
     };
-    sink.send(RecordBody::Held { bytes: held_bytes, broke }).await?;
+    sink.send(RecordBody::Held { bytes: held_bytes, broke: disconnect_reason }).await?;
 
     // This fails only if the sender is dropped, which happens when the whole agent exits.
     let _ = stopped.wait_for(|stopped| *stopped).await;

@@ -1,6 +1,8 @@
-//! Sends the HTTP requests of steps to servers in the cluster.
+//! Sends the HTTP requests of scenario steps to servers in the cluster.
 //!
-//! Each request has its own connection. TLS and redirects are not supported.
+//! Each request has its own connection. TLS and redirects are not supported. This is part of the
+//! *agent*, the program that runs in a client pod. It reports each result as a *record* to the
+//! *driver*, the main program.
 
 use super::wire::{Bytes, HttpCall, RecordBody};
 use anyhow::{Context as _, anyhow, ensure};
@@ -18,7 +20,8 @@ use tokio::{
 const MAX_BODY_BYTES: usize = 16 * 1024 * 1024;
 const DEFAULT_PORT: u16 = 80;
 
-/// Part of the error "not connected", by which the driver knows that a request was not sent.
+/// The goal of the first stage of a request; see [`within`]. The driver knows from the resulting
+/// error "not connected" that a request was not sent.
 pub(super) const CONNECTED: &str = "connected";
 
 type RequestBody = Full<hyper::body::Bytes>;

@@ -1,9 +1,9 @@
 //! The program that runs inside a client pod: JSON lines in, JSON lines out, Redis and HTTP on the
 //! other side.
 //!
-//! The harness, called the driver here, writes requests to the agent's standard input. The agent
-//! runs each request in its own task and answers with records on standard output. The `wire` module
-//! defines both.
+//! This program is the *agent*. The main program, called the *driver* here, writes *requests* to
+//! the agent's standard input, each with one operation (`Op`). The agent runs each request in its
+//! own task and answers with *records* on standard output. The `wire` module defines both.
 //!
 //! The agent uses little more of the crate than its helpers for waiting, so that it can be built as
 //! a small static program of its own.
@@ -121,6 +121,7 @@ async fn serve(mut requests: mpsc::Receiver<Result<AgentRequest, String>>, outpu
     }
 
     loop {
+        // Wait for the next request, and meanwhile discard the tasks that have finished.
         let received = tokio::select! {
             received = requests.recv() => received,
             Some(_) = tasks.join_next(), if !tasks.is_empty() => continue,
@@ -137,6 +138,7 @@ async fn serve(mut requests: mpsc::Receiver<Result<AgentRequest, String>>, outpu
             None => break,
         };
 
+        // Pass a stop request on to its target, and make the new request stoppable in turn.
         if let Op::Stop { of: target_id } = &request.op
             && let Some(stop_signal) = stop_signals.remove(target_id)
         {
@@ -166,8 +168,9 @@ struct AgentState {
     sessions: Sessions,
 }
 
-fn can_be_stopped(op: &Op) -> bool {
-    matches!(op, Op::Write(_) | Op::Hold { .. } | Op::Observe { .. } | Op::Relay { .. })
+/// Whether the operation may keep running until an `Op::Stop` ends it.
+fn can_be_stopped(operation: &Op) -> bool {
+    matches!(operation, Op::Write(_) | Op::Hold { .. } | Op::Observe { .. } | Op::Relay { .. })
 }
 
 /// Runs one request and sends its records, the last of which is `done`.
@@ -225,8 +228,8 @@ async fn join_tasks(
     sink: &RecordSink,
 ) -> Result<(), OutputClosed> {
     let mut result = Ok(());
-    while let Some(joined) = tasks.join_next().await {
-        let task_result = match joined {
+    while let Some(join_result) = tasks.join_next().await {
+        let task_result = match join_result {
             Ok(task_result) => task_result,
             Err(panic) => {
                 let reason = format!("{task_name} ended before its time: {panic}");

@@ -2,7 +2,8 @@
 //! change.
 //!
 //! Each server is polled by its own task on its own connection. For a Sentinel, a second task
-//! reports the events that it publishes.
+//! reports the events that it publishes. This is part of the agent, the program that runs in a
+//! client pod and reports its results as *records* to a `RecordSink`.
 
 use super::{
     AgentClock,
@@ -19,8 +20,8 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-/// A key that never exists. Deleting it changes nothing, but a server that refuses writes refuses
-/// that too.
+/// The name of a key that never exists. Deleting it changes nothing, but a server that refuses
+/// writes refuses that too. So it tests whether a server accepts writes.
 pub const NOBODYS: &str = "redis-conformance:nobody-has-this-key";
 
 /// The minimum time between two attempts to subscribe to a Sentinel.
@@ -50,6 +51,7 @@ pub(super) async fn run(
     join_tasks(tasks, "an observer", sink).await
 }
 
+/// Observes one Redis or Sentinel.
 #[derive(Clone)]
 struct ServerObserver {
     /// The server's index in the request.
@@ -83,7 +85,8 @@ impl ServerObserver {
             let state = tokio::select! {
                 state = self.query_state(&mut idle_connection) => state.unwrap_or(ServerState::Silent),
                 _ = stopped.changed() => {
-                    // A silent server has not answered this poll either.
+                    // If the server was silent, it has not answered this poll either. So its
+                    // silence lasts until now.
                     if let Some(period) = &mut current_period
                         && period.standing == ServerState::Silent
                     {
@@ -130,7 +133,7 @@ impl ServerObserver {
         };
 
         let state = match &self.server.sentinel_of {
-            Some(master) => query_sentinel(&mut connection, master).await?,
+            Some(master_name) => query_sentinel(&mut connection, master_name).await?,
             None => query_redis(&mut connection).await?,
         };
         *idle_connection = Some(connection);
@@ -198,7 +201,8 @@ async fn next_event(connection: &mut RedisConnection) -> Option<(String, String)
     loop {
         let reply = match connection.read_reply(connection.reply_deadline()).await {
             Ok(reply) => reply,
-            // A healthy Sentinel is as silent as a dead connection. PING distinguishes the two.
+            // A healthy Sentinel without events is as silent as a dead connection. PING
+            // distinguishes the two.
             Err(_) => connection.command(&["PING"]).await.ok()?,
         };
         if let Some([kind, _pattern, channel, message]) = reply.array()
@@ -210,8 +214,12 @@ async fn next_event(connection: &mut RedisConnection) -> Option<(String, String)
 }
 
 /// Asks a Sentinel for the address of the master with this name.
-async fn query_sentinel(connection: &mut RedisConnection, master: &str) -> Option<ServerState> {
-    let reply = connection.command(&["SENTINEL", "get-master-addr-by-name", master]).await.ok()?;
+async fn query_sentinel(
+    connection: &mut RedisConnection,
+    master_name: &str,
+) -> Option<ServerState> {
+    let reply =
+        connection.command(&["SENTINEL", "get-master-addr-by-name", master_name]).await.ok()?;
     let master_address = match reply.array() {
         Some([host, port]) => format!("{}:{}", host.text()?, port.text()?),
         _ => "nobody".into(),

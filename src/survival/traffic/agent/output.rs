@@ -1,6 +1,8 @@
-//! Writes records to standard output, in order, from a dedicated thread.
+//! Writes the agent's records to standard output, in order, from a dedicated thread.
 //!
-//! The output is buffered, and flushed whenever no further record is waiting.
+//! The *agent* is the program that runs in a client pod. It answers each request of the *driver*,
+//! the main program, with *records*: one line of JSON each. The output is buffered, and flushed
+//! whenever no further record is waiting.
 
 use super::wire::{AgentRecord, RecordBody};
 use std::{
@@ -20,6 +22,7 @@ pub(super) struct OutputClosed;
 /// Sends the records of one request, each with that request's id.
 #[derive(Clone)]
 pub(super) struct RecordSink {
+    /// The id of the request, or 0 for records that answer no request.
     id: u64,
     records: mpsc::Sender<AgentRecord>,
 }

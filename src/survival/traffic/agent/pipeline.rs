@@ -1,7 +1,8 @@
-//! Sends one command for each number in a range, and counts the replies.
+//! Sends one command for each number in a range, and counts the replies in a `Tally`.
 //!
-//! This is used to load, fill and touch many keys quickly. Several connections take batches of
-//! numbers from a shared counter, and pipeline each batch.
+//! The agent, the program that runs in a client pod, uses this to load, fill and touch many keys
+//! quickly. Several connections take batches of numbers from a shared counter, and pipeline each
+//! batch. A *hit* is a number whose reply was not nil, 0 or an error.
 
 use super::{
     connection::{ExchangeError, RedisConnection},
@@ -28,8 +29,8 @@ pub(super) async fn run(pipeline: Pipeline) -> Tally {
     }
 
     let mut total = Tally::default();
-    while let Some(joined) = tasks.join_next().await {
-        match joined {
+    while let Some(join_result) = tasks.join_next().await {
+        match join_result {
             Ok(tally) => total.merge(tally),
             Err(panic) => {
                 let reason = format!("a connection's task ended before its time: {panic}");
@@ -135,6 +136,7 @@ fn command_args(pipeline: &Pipeline, number: u64) -> Vec<Vec<u8>> {
 /// Returns the length of a number's value. Consecutive numbers get unrelated lengths, which are the
 /// same in every run.
 fn value_length(pipeline: &Pipeline, number: u64) -> usize {
+    // The high bits of the product are the well-mixed ones.
     let hash = number.wrapping_mul(value::HASH_MULTIPLIER) >> 33;
     let extra_bytes = usize::try_from(hash).unwrap_or_default() % (pipeline.load.value_spread + 1);
     pipeline.load.value_bytes + extra_bytes
@@ -152,6 +154,8 @@ impl Tally {
         *self.refused.entry(message).or_default() += count;
     }
 
+    /// Counts commands that got no reply, and so may or may not have run. Only the first reason is
+    /// kept.
     fn count_unknown(&mut self, count: u64, reason: &str) {
         self.unknown += count;
         self.first_unknown.get_or_insert_with(|| reason.to_owned());

@@ -1,7 +1,9 @@
-//! Reads the current values of keys, so that the driver can compare them with its ledger.
+//! Reads the current values of keys, so that the driver can compare them with its *ledger*, the
+//! list of all writes that were sent.
 //!
 //! A stream is read with its consumer groups and their pending entries. This module only reports
-//! the values and does not check them.
+//! the values and does not check them. It is part of the *agent*, the program that runs in a client
+//! pod and sends its results as *records* to the *driver*, the main program.
 
 use super::{
     connection::{ExchangeError, RedisConnection, is_unavailable},
@@ -76,6 +78,7 @@ async fn connect_with_retries(
     address: &RedisAddress,
     limits: Limits,
 ) -> Result<RedisConnection, TimedOut> {
+    // `met` repeats the attempt until it is ready, or until the time is up.
     Until::within(limits.connect_timeout())
         .every(RECONNECT_INTERVAL)
         .met(format!("a connection to {address:?}"), || try_to_connect(address, limits))
@@ -159,10 +162,10 @@ async fn read_strings(
 /// unavailable.
 async fn scan_other_keys(
     connection: &mut RedisConnection,
-    known: &[String],
+    known_keys: &[String],
     patterns: &[String],
 ) -> Result<BTreeSet<String>, String> {
-    let known: BTreeSet<&str> = known.iter().map(String::as_str).collect();
+    let known_keys: BTreeSet<&str> = known_keys.iter().map(String::as_str).collect();
     let mut other_keys = BTreeSet::new();
     for pattern in patterns {
         let mut cursor = "0".to_owned();
@@ -177,7 +180,9 @@ async fn scan_other_keys(
             };
 
             other_keys.extend(
-                keys.iter().filter_map(Value::text).filter(|key| !known.contains(key.as_str())),
+                keys.iter()
+                    .filter_map(Value::text)
+                    .filter(|key| !known_keys.contains(key.as_str())),
             );
             if next_cursor == "0" {
                 break;
@@ -275,7 +280,8 @@ async fn read_pages<T>(
 
         for entry in &page {
             let Some(id) = entry_id(entry) else {
-                return Err(unexpected_reply(&before_range[..2], entry));
+                let command_and_key = &before_range[..2];
+                return Err(unexpected_reply(command_and_key, entry));
             };
             entries.push((id, extract(entry)));
         }

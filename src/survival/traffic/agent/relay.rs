@@ -1,4 +1,6 @@
-//! Relays the bytes of a connection between the driver and a Redis server.
+//! Relays the bytes of a connection between the *driver*, which is the main program, and a Redis
+//! server. This is part of the *agent*, the program that runs in a client pod. The server's bytes
+//! go to the driver as *records*.
 //!
 //! The agent sends no commands of its own on that connection, so the driver's client must log in by
 //! itself.
@@ -31,7 +33,7 @@ impl Relays {
     /// request is stopped.
     pub(super) async fn run(
         &self,
-        id: u64,
+        request_id: u64,
         address: RedisAddress,
         limits: Limits,
         sink: &RecordSink,
@@ -45,17 +47,17 @@ impl Relays {
         let peer = connection.peer;
         let (mut reader, writer) = split(connection.into_stream().into_inner());
         let writer: SharedWriteHalf = Arc::new(Mutex::new(writer));
-        self.0.lock().await.insert(id, writer);
+        self.0.lock().await.insert(request_id, writer);
         sink.send(RecordBody::Relaying { peer }).await?;
 
         let mut buffer = vec![0; BUFFER_BYTES];
         let failure = loop {
-            let read = tokio::select! {
-                read = reader.read(&mut buffer) => read,
+            let read_result = tokio::select! {
+                read_result = reader.read(&mut buffer) => read_result,
                 // Being stopped counts as the end of the input.
                 _ = stopped.changed() => Ok(0),
             };
-            match read {
+            match read_result {
                 Ok(0) => break None,
                 Ok(length) => {
                     sink.send(RecordBody::Received { bytes: Bytes(buffer[..length].to_vec()) })
@@ -65,7 +67,7 @@ impl Relays {
             }
         };
 
-        self.0.lock().await.remove(&id);
+        self.0.lock().await.remove(&request_id);
         match failure {
             Some(reason) => sink.send(RecordBody::Failed { reason }).await,
             None => Ok(()),
@@ -73,8 +75,9 @@ impl Relays {
     }
 
     /// Sends the bytes to the server. If `bytes` is empty, closes the sending direction instead.
-    pub(super) async fn send(&self, id: u64, bytes: &[u8]) -> Result<(), String> {
-        let writer = self.0.lock().await.get(&id).cloned().ok_or("the connection is closed")?;
+    pub(super) async fn send(&self, relay_id: u64, bytes: &[u8]) -> Result<(), String> {
+        let writer =
+            self.0.lock().await.get(&relay_id).cloned().ok_or("the connection is closed")?;
         let mut writer = writer.lock().await;
 
         let sending = async {
@@ -90,6 +93,7 @@ async fn connect_without_handshake(
     mut address: RedisAddress,
     limits: Limits,
 ) -> Result<RedisConnection, ExchangeError> {
+    // A route means that the master must be found through Sentinels or cluster redirects.
     if address.route.is_some() {
         let master = connect(&address, limits).await?.peer;
         address = address.with_server(&master.ip().to_string(), master.port());

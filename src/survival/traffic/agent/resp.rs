@@ -1,4 +1,5 @@
-//! Encodes commands and parses replies in RESP, the Redis protocol.
+//! Encodes commands and parses replies in RESP, the Redis protocol, for the agent: the program that
+//! runs in a client pod.
 //!
 //! The parser is strict, because the bytes may come from a server that is not Redis. The parser of
 //! the `redis` crate is too lenient for that: it trims numbers, takes any negative length for nil,
@@ -43,11 +44,13 @@ pub(super) fn parse(bytes: &[u8]) -> Parsed {
     parse_value(bytes, 0)
 }
 
-/// Parses the first reply in `bytes` as RESP 3 or RESP 2.
+/// Parses the first reply in `bytes` as RESP 3 or RESP 2. Unlike a `Value`, the resulting tree
+/// tells lists, maps and sets apart.
 pub(super) fn parse_tree(bytes: &[u8]) -> Parsed<ReplyTree> {
     parse_subtree(bytes, 0)
 }
 
+/// Parses a reply that is nested in `depth` others.
 fn parse_subtree(bytes: &[u8], depth: usize) -> Parsed<ReplyTree> {
     // The types with children are array, push, set and map.
     let Some(type_byte @ (b'*' | b'>' | b'~' | b'%')) = bytes.first() else {
@@ -114,6 +117,7 @@ fn parse_verbatim_string(bytes: &[u8], line: RespLine<'_>) -> Parsed {
     }
 }
 
+/// Parses a reply in RESP 2 that is nested in `depth` arrays.
 fn parse_value(bytes: &[u8], depth: usize) -> Parsed {
     let Some(&type_byte) = bytes.first() else { return Ok(None) };
     if !b"+-:$*".contains(&type_byte) {
@@ -217,8 +221,8 @@ fn parse_length(text: &[u8], max: usize, reply: &[u8]) -> Result<Option<usize>, 
 }
 
 fn not_resp(bytes: &[u8]) -> NotResp {
-    let start = String::from_utf8_lossy(&bytes[..bytes.len().min(QUOTED_BYTES)]).into_owned();
-    NotResp(format!("what came back is not Redis' protocol: {start:?}"))
+    let excerpt = String::from_utf8_lossy(&bytes[..bytes.len().min(QUOTED_BYTES)]).into_owned();
+    NotResp(format!("what came back is not Redis' protocol: {excerpt:?}"))
 }
 
 #[cfg(test)]
