@@ -1,4 +1,5 @@
-//! Redis drops the transactions in its append-only file, because the default user may not run them.
+//! Rule: Redis drops the transactions in its append-only file, because the default user may not run
+//! them.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},
@@ -17,9 +18,10 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that a restart lost, if the new process logs that an ACL denied their replay.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     context.restarted_shard()?;
-    let denial = context.new_log()?.find(Logged::ReplayDenied)?;
+    let denial_line = context.new_log()?.find(Logged::ReplayDenied)?;
 
     let default_user_line = context.facts.mention(context.server(), &["user default"]);
     let place = default_user_line.or_else(|| context.setting("aclfile"));
@@ -27,6 +29,6 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         "the default user may not run the transactions in the append-only file, so Redis skipped \
          them",
     );
-    explanation.evidence.push(denial.to_owned());
+    explanation.evidence.push(denial_line.to_owned());
     Some(explanation.at(place))
 }

@@ -1,4 +1,4 @@
-//! A change turns off the append-only file, which has the only copy of the data.
+//! Rule: a change turns off the append-only file, which has the only copy of the data.
 
 use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation, logs};
 
@@ -14,6 +14,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that were lost when a test run rolled out the change, if it turns `appendonly`
+/// off and the old Redis saved no snapshot at shutdown.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
     let is_turned_off = old.persistence.append_only && !new.persistence.append_only;
@@ -28,7 +30,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let why = "the change turns off appendonly, so Redis ignores the append-only file, and the \
                old Redis saved no snapshot";
     let server = context.new_server();
-    let setting = context.facts.setting_or_mention(server, "appendonly");
-    let place = setting.or_else(|| context.facts.field(server, "args"));
+    let setting_place = context.facts.setting_or_mention(server, "appendonly");
+    let place = setting_place.or_else(|| context.facts.field(server, "args"));
     Some(context.explain(why).at(place))
 }

@@ -1,5 +1,5 @@
-//! Redis starts without its snapshot: a change turns on the append-only file, or a restore brings
-//! only a snapshot.
+//! Rule: Redis starts without its snapshot: a change turns on the append-only file, or a restore
+//! brings only a snapshot.
 
 use crate::{
     rules::{
@@ -28,6 +28,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that a test run lost, either when it restored a backup or when it rolled out a
+/// change that turns `appendonly` on.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let is_restore = context.observation.event?.spec().needs == EventNeeds::Restore;
     if is_restore {
@@ -52,11 +54,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     Some(context.explain(why).at(place).quote(log.find(Logged::AppendOnlyCreated)))
 }
 
+/// Predicts from the manifests alone that Redis ignores the backup that they restore.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    let (append_only, _) = facts.persistence()?;
+    let (append_only, _saves_snapshots) = facts.persistence()?;
     let snapshot_name = facts.known_setting("dbfilename", "dump.rdb")?;
-    let explanation = explain_ignored_backup(facts, append_only, snapshot_name)?;
-    Some(explanation.fails(facts.start_source()))
+    let ignored_backup = explain_ignored_backup(facts, append_only, snapshot_name)?;
+    Some(ignored_backup.fails(facts.start_source()))
 }
 
 /// Explains why a Redis with these settings does not load the snapshot that the manifests restore.

@@ -1,4 +1,6 @@
-//! A power cut loses the writes since the last sync.
+//! Rule: with `appendfsync everysec`, a power cut loses the writes since the last sync.
+//!
+//! The rule for `appendfsync no` shares the detection in this file.
 
 use crate::{
     manifest::Edit,
@@ -26,20 +28,21 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     explain_unsynced_writes(context, "everysec", why)
 }
 
-/// Explains writes that a power cut lost because they were not synced yet. Returns `None` unless
-/// `appendfsync` is set to `policy`.
+/// Explains writes that a test run made during a power cut, and lost because they were not synced
+/// yet. Returns `None` unless `appendfsync` is set to `policy`.
 pub(super) fn explain_unsynced_writes(
     context: &SymptomContext<'_>,
     policy: &str,
     why: &str,
 ) -> Option<Explanation> {
     let shard = context.shard()?;
-    let is_lost_in_flight = matches!(context.symptom.kind, SymptomKind::LostInFlight { .. });
-    if !shard.persistence.append_only || !is_lost_in_flight {
+    let lost_only_new_writes = matches!(context.symptom.kind, SymptomKind::LostInFlight { .. });
+    if !shard.persistence.append_only || !lost_only_new_writes {
         return None;
     }
 
-    let dropped_bytes = context.observation.capacity.as_ref()?.dropped_bytes?;
+    let measurements = context.observation.capacity.as_ref()?;
+    let dropped_bytes = measurements.dropped_bytes?;
     let actual_policy = shard.config.get("appendfsync").map_or("everysec", String::as_str);
     if dropped_bytes == 0 || actual_policy != policy {
         return None;

@@ -1,4 +1,4 @@
-//! Redis does not sync its append-only file, and leaves that to the kernel.
+//! Rule: Redis does not sync its append-only file, and leaves that to the kernel.
 
 use crate::{
     manifest::Edit,
@@ -24,14 +24,16 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that a power cut lost in a test run.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let why = "appendfsync no never syncs, so a power cut loses up to 30 s of writes";
     super::appendfsync_everysec::explain_unsynced_writes(context, "no", why)
 }
 
+/// Predicts such a loss from the settings in the manifests alone.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let config = &facts.redis.server.config;
-    if !config.is_on("appendonly", false) {
+    if !config.is_on("appendonly", /* default */ false) {
         return Vec::new();
     }
 
@@ -40,8 +42,9 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
             let why = "a power cut may lose 30 s of writes: appendfsync is no";
             vec![facts.warn_at_setting("appendfsync", why).for_event(Event::PowerCut)]
         }
-        Some("always") if config.is_on("no-appendfsync-on-rewrite", false) => {
-            // No event can refute this, because none cuts the power during a save.
+        Some("always") if config.is_on("no-appendfsync-on-rewrite", /* default */ false) => {
+            // This names no event that would test it, because no test run cuts the power during a
+            // save.
             let why = "a power cut during a save may lose writes in spite of appendfsync always: \
                        no-appendfsync-on-rewrite is on";
             let fix = "Set `no-appendfsync-on-rewrite no`.";
@@ -51,6 +54,7 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     }
 }
 
+/// Changes the settings so that Redis syncs every write, also during a save.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     match facts.redis.server.config.value("appendfsync") {
         Some("always") => facts.configure("no-appendfsync-on-rewrite", "no"),

@@ -1,4 +1,4 @@
-//! Redis listens only inside its own pod.
+//! Rule: Redis listens only inside its own pod.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind},
@@ -23,6 +23,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a server that does not answer in a test run, if it is bound to loopback.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let member = context.member()?;
     let is_unreachable = context.is_down() && matches!(member.state, MemberState::Silent(_));
@@ -35,11 +36,13 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return Some(explanation);
     }
 
+    // The server may work for its real clients, so the finding says that it may be due to the test.
     let text = "its own clients may reach it there, but the test client has another address";
     let assumption = Assumption::hindering(AssumptionKind::Invented, "the test client", text);
     Some(explanation.rests_on(FactSource::assumed(assumption, "Test a copy with `bind 0.0.0.0`.")))
 }
 
+/// Predicts from the manifests alone that no client reaches Redis.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let explanation = explain(server)?;
@@ -49,6 +52,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     Some(explanation.fails(facts.start_source()))
 }
 
+/// Explains the server's `bind` setting. Returns `None` unless it lists only loopback addresses.
 fn explain(server: &Server) -> Option<Explanation> {
     let bind = loopback_bind(server)?;
     let why = format!(
@@ -84,13 +88,16 @@ fn has_local_clients(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     }
 
     let has_socket = server.config.setting("unixsocket").is_some();
+    // A connection has a `dial` if a test can try it.
     has_socket && facts.usage.connections.iter().all(|connection| connection.dial.is_none())
 }
 
 /// Whether the container keeps running beside the server, and is not an exporter.
 fn may_be_client_sidecar(container: &Container<'_>, server: &Server) -> bool {
-    if container.pointer == server.id.pointer || container.image().base().contains("exporter") {
+    let is_server_itself = container.pointer == server.id.pointer;
+    if is_server_itself || container.image().base().contains("exporter") {
         return false;
     }
+    // An init container with this policy is a native sidecar.
     !container.init || container.json["restartPolicy"] == "Always"
 }

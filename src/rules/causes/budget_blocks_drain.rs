@@ -1,4 +1,4 @@
-//! A PodDisruptionBudget allows no eviction.
+//! Rule: a PodDisruptionBudget allows no eviction.
 
 use crate::{
     manifest::{Object, Workload, selector},
@@ -19,6 +19,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Reports the first budget that selects the pods of Redis and lets none of them be evicted.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let mut budgets = facts.redis.budgets.iter().filter_map(|key| facts.set.get(key));
     let budget = budgets.find(|budget| allows_no_eviction(facts, budget))?;
@@ -31,13 +32,15 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 fn allows_no_eviction<'a>(facts: &ManifestFacts<'a>, budget: &'a Object) -> bool {
     let spec = &budget.json["spec"];
     let candidates = facts.set.selectable_workloads(budget);
-    let selected = candidates
+    let selected_workloads = candidates
         .iter()
         .filter(|workload| selector::matches(&spec["selector"], workload.labels()));
-    let Some(pods) = selected.map(Workload::replicas).sum::<Option<u64>>() else { return false };
+    let Some(pod_count) = selected_workloads.map(Workload::replicas).sum::<Option<u64>>() else {
+        return false;
+    };
 
     let needs_all = spec["minAvailable"] == "100%"
-        || spec["minAvailable"].as_u64().is_some_and(|minimum| minimum >= pods);
+        || spec["minAvailable"].as_u64().is_some_and(|minimum| minimum >= pod_count);
     let spares_none = spec["maxUnavailable"] == 0 || spec["maxUnavailable"] == "0%";
     needs_all || spares_none
 }

@@ -1,4 +1,4 @@
-//! A config file begins with a byte-order mark.
+//! Rule: a config file begins with a byte-order mark.
 
 use crate::{
     manifest::Edit,
@@ -21,6 +21,7 @@ pub(super) const RULE: CauseRule = CauseRule {
 
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
+/// Explains a crash in a test run, if the line that Redis refused begins with the mark.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = super::container_does_not_start::explain_refused_line(context, BYTE_ORDER_MARK)?;
     Some(Explanation {
@@ -30,15 +31,17 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     })
 }
 
+/// Predicts that crash from the manifests alone. The mark shows in the name of a setting.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    let setting =
+    let marked_name =
         facts.redis.server.config.names().find(|name| name.starts_with(BYTE_ORDER_MARK))?;
     let why = "Redis would refuse to start: its config file begins with a byte-order mark";
-    Some(facts.warn_at_setting(setting, why).fails(facts.start_source()))
+    Some(facts.warn_at_setting(marked_name, why).fails(facts.start_source()))
 }
 
+/// Removes the mark.
 fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let marked_line = check(facts).and_then(|explanation| explanation.place);
     let place = marked_line.or_else(|| finding.place.clone())?;
-    Some(vec![Edit::replace(&place, "", BYTE_ORDER_MARK, "")])
+    Some(vec![Edit::replace(&place, /* after */ "", BYTE_ORDER_MARK, "")])
 }

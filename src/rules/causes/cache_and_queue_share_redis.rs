@@ -1,4 +1,4 @@
-//! One Redis with an eviction policy serves both as a cache and as a queue.
+//! Rule: one Redis with an eviction policy serves both as a cache and as a queue.
 
 use super::eviction_drops_data::{evicting_policy, is_cache_and_queue};
 use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
@@ -20,6 +20,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Predicts the eviction of jobs from the manifests alone: from the settings of Redis, and from how
+/// the applications use it.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let Some(policy) = evicting_policy(facts) else { return Vec::new() };
     if !is_cache_and_queue(facts) {
@@ -30,8 +32,8 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
         "a cache that fills this Redis would evict the jobs of its queue: the policy is {policy}"
     );
     let mut explanation = facts.warn_at_setting("maxmemory-policy", why);
-    if let Some(cache) = &facts.usage.cache {
-        explanation.evidence.push(format!("Redis is used as {cache}"));
+    if let Some(cache_evidence) = &facts.usage.cache {
+        explanation.evidence.push(format!("Redis is used as {cache_evidence}"));
     }
     vec![explanation]
 }

@@ -1,4 +1,5 @@
-//! A full cache refuses writes.
+//! Rule: a Redis that serves as a cache has no eviction policy, so it refuses writes when it is
+//! full.
 
 use crate::{
     manifest::{
@@ -26,6 +27,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Predicts this from the manifests alone, for a cache that has a `maxmemory`.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let refuses_writes_when_full = facts.redis.maxmemory().flatten().is_some()
         && facts.known_setting("maxmemory-policy", "noeviction") == Some("noeviction");
@@ -38,11 +40,12 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     vec![facts.warn_at_setting("maxmemory", why).at(policy_line)]
 }
 
+/// Turns on eviction, unless that might delete data that a client needs.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let use_is_guessed =
+    let is_cache_only_by_name =
         facts.usage.purpose.as_ref().is_some_and(|purpose| purpose.origin == UseOrigin::Name);
-    // Even if the use is stated, another client may keep jobs in this Redis.
-    if facts.usage.needs_data() || use_is_guessed {
+    // Even if the user has stated that this Redis is a cache, a client may keep jobs in it.
+    if facts.usage.needs_data() || is_cache_only_by_name {
         return None;
     }
     facts.configure("maxmemory-policy", "allkeys-lru")

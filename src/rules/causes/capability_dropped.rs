@@ -1,4 +1,4 @@
-//! The official image starts as root, and the container drops a capability that root needs.
+//! Rule: the official image starts as root, and the container drops a capability that root needs.
 
 use crate::{
     manifest::{
@@ -35,6 +35,7 @@ struct CapabilityProblem {
     exits_at_first_start: bool,
 }
 
+/// Explains a failure of Redis in a test run, if it lacks a capability and logs a permission error.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = find_problem(context.facts)?;
     if context.server().id != context.facts.redis.server.id {
@@ -49,6 +50,8 @@ fn is_permission_error(line: &str) -> bool {
     Logged::NotPermitted.is_in(line) || line.to_lowercase().contains("operation not permitted")
 }
 
+/// Predicts the problem from the manifests alone. It counts as a failure only if the container
+/// exits at its first start.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let problem = find_problem(facts)?;
     let explanation = facts.warn_at_field(CAPABILITIES_FIELD, problem.why);
@@ -57,14 +60,18 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let server = &facts.redis.server;
-    let source = if facts.is_compose(server) {
-        let [_, newest_version] = server.id.image.versions();
-        let is_known_build = newest_version <= (7, 2);
-        FactSource::written_if(is_known_build, "this build of the image always switches its user")
+    let certainty = if facts.is_compose(server) {
+        // A tag such as `7` stands for a range of versions.
+        let [_oldest_version, newest_version] = server.id.image.versions();
+        let is_known_to_switch_user = newest_version <= (7, 2);
+        FactSource::written_if(
+            is_known_to_switch_user,
+            "this build of the image always switches its user",
+        )
     } else {
         FactSource::inferred("the cluster assigns no user to the pod")
     };
-    Some(explanation.fails(source))
+    Some(explanation.fails(certainty))
 }
 
 /// Returns the problem that the container's capabilities cause in an official image, if any.
@@ -77,7 +84,7 @@ fn find_problem(facts: &ManifestFacts<'_>) -> Option<CapabilityProblem> {
         return None;
     }
 
-    let [_, (newest_major, _)] = image.versions();
+    let [_oldest_version, (newest_major, _minor)] = image.versions();
     let always_switches_user = entry_point_starts_server(&container, image)
         && (image.family() == Some(ImageFamily::Valkey) || newest_major < 8);
     let can_switch_user = container.has_capability("SETUID") && container.has_capability("SETGID");
@@ -87,7 +94,8 @@ fn find_problem(facts: &ManifestFacts<'_>) -> Option<CapabilityProblem> {
         return Some(CapabilityProblem { why, exits_at_first_start: true });
     }
 
-    // The other problems arise when root may not use a data directory of the image's user.
+    // The other problems arise when the data directory belongs to the image's user. Without
+    // `DAC_OVERRIDE`, root must obey the permissions of that directory.
     if container.has_capability("DAC_OVERRIDE") || !has_owner_of_image(facts.object()?) {
         return None;
     }
@@ -119,7 +127,7 @@ fn entry_point_starts_server(container: &Container<'_>, image: &ImageRef) -> boo
     let is_for_server = ["", "redis-server", "valkey-server"].contains(&first_argument)
         || first_argument.starts_with('-')
         || first_argument.ends_with(".conf");
-    // Valkey's entry point knows the server only by its own name.
+    // Valkey's entry point recognises `valkey-server`, but not its alias `redis-server`.
     let is_alias = image.family() == Some(ImageFamily::Valkey) && first_argument == "redis-server";
     !replaces_entry_point && is_for_server && !is_alias
 }

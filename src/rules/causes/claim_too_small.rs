@@ -1,4 +1,4 @@
-//! The PersistentVolumeClaim cannot hold a full data set and its rewrite.
+//! Rule: the PersistentVolumeClaim cannot hold a full data set and its rewrite.
 
 use crate::{
     manifest::Edit,
@@ -24,12 +24,13 @@ pub(super) const RULE: CauseRule = CauseRule {
 
 const GIBIBYTE: u64 = 1 << 30;
 
+/// Explains a test run whose measurements show that the claim is too small.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let capacity = context.capacity_at_limit(CapacityLimit::Claim)?;
+    let measurements = context.capacity_at_limit(CapacityLimit::Claim)?;
     let (claim_bytes, place) = context.redis()?.claim_size(context.facts.set)?;
     let log_line = context.observation.logged(Logged::NoSpace);
 
-    let maxmemory_note = match capacity.maxmemory_bytes {
+    let maxmemory_note = match measurements.maxmemory_bytes {
         Some(bytes) => format!("; maxmemory is {}", format_size(bytes)),
         None => String::new(),
     };
@@ -37,18 +38,21 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         "the claim of {} cannot hold the data set and its rewrite{maxmemory_note}",
         format_size(claim_bytes)
     );
-    let error = capacity.reply.as_deref().or(log_line);
-    let is_predicted = capacity.predicted_for_bytes.is_some();
+    let error = measurements.reply.as_deref().or(log_line);
+    // If the run could only write a sample, its result is scaled up to the full data set.
+    let is_predicted = measurements.predicted_for_bytes.is_some();
     Some(context.explain(why).at(place).quote(error).predicted_if(is_predicted))
 }
 
+/// Predicts a full volume from the manifests alone, if the claim is no larger than `maxmemory`.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let redis = facts.redis;
     let Some(maxmemory) = redis.maxmemory().flatten() else { return Vec::new() };
     let Some((claim_bytes, place)) = redis.claim_size(facts.set) else { return Vec::new() };
 
     let config = &redis.server.config;
-    let writes_files = config.is_on("appendonly", false) || !config.saves().is_empty();
+    let writes_files =
+        config.is_on("appendonly", /* default */ false) || !config.saves().is_empty();
     if claim_bytes > maxmemory || !writes_files {
         return Vec::new();
     }

@@ -1,6 +1,7 @@
-//! A change sends clients to another Redis or database.
+//! Rule: a change sends clients to another Redis or database, and their data stays behind.
 //!
-//! The `gate` command detects this itself, so the rule has only its texts.
+//! The `gate` command detects this by comparing the old and the new manifests. This file has only
+//! the rule's texts.
 
 use crate::{rules::CauseRule, verdicts::rule_ids};
 

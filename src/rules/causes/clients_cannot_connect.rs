@@ -1,4 +1,4 @@
-//! Redis is healthy and clients cannot write to it.
+//! Rule: Redis is healthy, but clients cannot write to it by their route, such as a Service.
 
 use crate::{
     rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
@@ -17,6 +17,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains the failed writes of a test run. Blames the route's Service, if the manifests have it.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::ClientsFail])?;
     let route = &context.observation.route;

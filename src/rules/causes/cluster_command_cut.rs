@@ -1,4 +1,6 @@
-//! A line break separates `redis-cli --cluster create` from its nodes.
+//! Rule: a line break separates `redis-cli --cluster create` from its nodes.
+//!
+//! The *set-up* is the Job or Compose service that runs this command.
 
 use super::cluster_not_formed::{
     explain_formed_by_run, point_at_setup, setup_candidates, setup_name,
@@ -30,23 +32,27 @@ pub(super) const RULE: CauseRule = CauseRule {
 /// `redis-cli --cluster create` refuses fewer nodes.
 const MIN_CLUSTER_NODES: usize = 3;
 
+/// Explains why a test run had to form the cluster itself, if the set-up that failed has such a
+/// line break.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if context.symptom.kind != SymptomKind::ClusterNotFormed {
         return None;
     }
     let facts = context.facts;
-    let (job_name, _) = context.observation.failed_job.as_ref()?;
+    let (job_name, _log) = context.observation.failed_job.as_ref()?;
     let is_cut = setup_candidates(facts)
         .any(|setup| setup.object.name() == job_name && has_cut_command(facts, &setup));
     if !is_cut {
         return None;
     }
 
-    // The command fails before it uses any address, so no assumption about addresses applies.
+    // Reuse the explanation of the general rule, but with this rule's fix. Drop its `sources`,
+    // which are doubts about the failure: the command fails before it uses any address.
     let explanation = explain_formed_by_run(context)?;
     Some(Explanation { fix: None, sources: Vec::new(), ..explanation })
 }
 
+/// Predicts from the manifests alone that the set-up fails.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.redis.is_cluster() {
         return None;

@@ -1,4 +1,7 @@
-//! A cluster node restarts without its `nodes.conf`.
+//! Rule: a node of a Redis Cluster restarts without its `nodes.conf`.
+//!
+//! A *view* is the state of all servers at one moment of a test run, and a *member* is one server
+//! in a view.
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
@@ -21,20 +24,22 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a cluster that did not form again in a test run, if a node came back with an id that no
+/// node knew before.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !context.is_cluster_broken() {
         return None;
     }
-    let before = &context.observation.before.view;
+    let view_before = &context.observation.before.view;
     let view = context.view();
-    let (member, _) = view
+    let (new_node, _) = view
         .redis()
-        .find(|(_, redis)| redis.myself().is_some_and(|node| !knows_node(before, &node.id)))?;
+        .find(|(_, redis)| redis.myself().is_some_and(|node| !knows_node(view_before, &node.id)))?;
 
-    let server = context.facts.server_of(member);
+    let server = context.facts.server_of(new_node);
     let why = format!(
         "the cluster does not form again: {} lost its nodes.conf and came back with a new node id",
-        member.pod
+        new_node.pod
     );
     let explanation = Explanation::new(server, why)
         .at(ManifestFacts::setting(server, "cluster-config-file"))
@@ -47,6 +52,7 @@ fn knows_node(view: &HealthView, node_id: &str) -> bool {
     view.redis().flat_map(|(_, redis)| &redis.cluster).any(|node| node.id == node_id)
 }
 
+/// Predicts from the manifests alone that `nodes.conf` is lost with the pod.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let is_cluster = facts.known_setting("cluster-enabled", "no")? == "yes";
     if !is_cluster || facts.redis.data.volume.outlives_the_pod() {

@@ -1,6 +1,6 @@
-//! The manifests start cluster nodes and do not join them.
+//! Rule: the manifests start the nodes of a Redis Cluster and do not join them.
 //!
-//! A "set-up" is the Job or Compose service that should run `redis-cli --cluster create`. If there
+//! A *set-up* is the Job or Compose service that should run `redis-cli --cluster create`. If there
 //! is none, or if it fails, the test run forms the cluster itself and reports this finding.
 
 use crate::{
@@ -24,11 +24,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a cluster that the test run had to form, or a node that is not part of the cluster.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     match context.symptom.kind {
         SymptomKind::ClusterNotFormed => explain_formed_by_run(context),
-        SymptomKind::OutsideCluster { node } => {
-            explain_node_outside_cluster(context, &context.observation.outside_cluster[node])
+        SymptomKind::OutsideCluster { node: index } => {
+            let workload_key = &context.observation.outside_cluster[index];
+            explain_node_outside_cluster(context, workload_key)
         }
         _ => None,
     }
@@ -36,10 +38,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 fn explain_node_outside_cluster(
     context: &SymptomContext<'_>,
-    workload: &str,
+    workload_key: &str,
 ) -> Option<Explanation> {
     let nodes = &context.facts.roles.redis;
-    let node = nodes.iter().find(|redis| redis.server.id.workload.to_string() == workload)?;
+    let node = nodes.iter().find(|redis| redis.server.id.workload.to_string() == workload_key)?;
 
     let why = "the Cluster that ran does not have this node, so it was not tested";
     let fix = "Check that it starts, and that the set-up names it. Test a second Cluster from \
@@ -60,7 +62,7 @@ pub(super) fn explain_formed_by_run(context: &SymptomContext<'_>) -> Option<Expl
         return Some(context.explain(why).at(context.setting("cluster-enabled")));
     };
 
-    // The set-up may also run in the pods of the servers.
+    // The set-up may also run in the pods of the servers, so all other workloads are searched next.
     let setup = setup_candidates(context.facts)
         .chain(context.facts.set.manifests.workloads())
         .find(|setup| setup.object.name() == job_name)?;
@@ -76,7 +78,7 @@ pub(super) fn explain_formed_by_run(context: &SymptomContext<'_>) -> Option<Expl
         .quote(log.last_error().or(last_line))
         .rests_on(source_of_failure(&setup, &commands, log));
 
-    // The rule's usual fix asks for a set-up, and these manifests have one already.
+    // Show no fix: the rule's usual one asks for a set-up, and these manifests have one already.
     Some(explanation.fix(""))
 }
 
@@ -102,13 +104,14 @@ pub(super) fn setup_name(setup: &Workload<'_>) -> String {
 
 /// Points the explanation at the command line of the set-up's first container.
 pub(super) fn point_at_setup(explanation: Explanation, setup: &Workload<'_>) -> Explanation {
-    let container = format!("{}/containers/0", setup.pod_spec());
-    let has_command = setup.object.at(&format!("{container}/command")).is_some();
+    let container_pointer = format!("{}/containers/0", setup.pod_spec());
+    let has_command = setup.object.at(&format!("{container_pointer}/command")).is_some();
     let field = if has_command { "command" } else { "args" };
-    explanation.about(setup.object, &format!("{container}/{field}"))
+    explanation.about(setup.object, &format!("{container_pointer}/{field}"))
 }
 
-/// Returns how certain it is that the set-up also fails outside the test run.
+/// Returns how certain it is that the set-up also fails outside the test run. A Compose service may
+/// fail only because the run gives the containers other addresses, or has no terminal.
 fn source_of_failure(
     setup: &Workload<'_>,
     commands: &[ScriptCommand],
@@ -119,6 +122,7 @@ fn source_of_failure(
     }
 
     if setup.object.shares_loopback() || uses_fixed_address(commands, log) {
+        // Record that the run ignores these addresses, which may be what hinders the set-up.
         let assumption = Assumption::hindering(
             AssumptionKind::Ignored,
             "fixed addresses",
@@ -151,8 +155,8 @@ fn unreachable_host(log: &ContainerLog) -> Option<&str> {
     address.split(':').next()
 }
 
-/// Makes the script of a Job wait for the last node that it names. A StatefulSet starts that node
-/// last.
+/// Makes the script of a Job wait for the last node of its `--cluster create`. A StatefulSet starts
+/// that node last.
 fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let job =
         facts.set.manifests.of_kind("Job").find(|job| job.key().to_string() == finding.subject)?;
@@ -169,11 +173,11 @@ fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let (host, port) = nodes.last().filter(|(_, port)| port.parse::<u16>().is_ok())?;
 
     // The text of a YAML block begins on the line below its `|`.
-    let block = job.place_of(&pointer);
+    let script_place = job.place_of(&pointer);
     let lines_before = text_before.matches('\n').count() as u64;
-    let place = Place { line: block.line + 1 + lines_before, ..block };
-    let wait = format!("until redis-cli -h {host} -p {port} ping; do sleep 2; done");
-    Some(vec![Edit::Insert { place, lines: vec![wait] }])
+    let place = Place { line: script_place.line + 1 + lines_before, ..script_place };
+    let wait_command = format!("until redis-cli -h {host} -p {port} ping; do sleep 2; done");
+    Some(vec![Edit::Insert { place, lines: vec![wait_command] }])
 }
 
 /// Returns the JSON pointer and the text of the first item of `command` or `args` that contains

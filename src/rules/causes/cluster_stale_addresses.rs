@@ -1,4 +1,7 @@
-//! Cluster nodes look for each other at old addresses.
+//! Rule: the nodes of a Redis Cluster look for each other at old addresses.
+//!
+//! A test run injects an *event*, such as the deletion of all pods. A *view* is the state of all
+//! servers at one moment of the run, and a *member* is one server in a view.
 
 use crate::{
     manifest::Edit,
@@ -20,6 +23,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a cluster that did not form again after the event, if a node still lists the old
+/// address of a peer.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !context.is_cluster_broken() {
         return None;
@@ -54,30 +59,31 @@ fn find_stale_peer<'v>(
 /// Whether the peer is listed at an address from before the event, and now runs at another one.
 fn has_moved(peer: &ClusterNode, before: &HealthView, now: &HealthView) -> bool {
     let is_old_address = before.members.iter().any(|member| member.ip == peer.ip);
-    let mut elsewhere = now.redis().filter(|(member, _)| member.ip != peer.ip);
+    let mut at_other_addresses = now.redis().filter(|(member, _)| member.ip != peer.ip);
     is_old_address
-        && elsewhere.any(|(_, redis)| redis.myself().is_some_and(|node| node.id == peer.id))
+        && at_other_addresses
+            .any(|(_, redis)| redis.myself().is_some_and(|node| node.id == peer.id))
 }
 
 /// Adds a `postStart` hook that runs `CLUSTER MEET` with the current address of each pod.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    let first_pod = facts.pod_name(server, 0)?;
+    let first_pod_host = facts.pod_name(server, 0)?;
     if facts.field_value("lifecycle/postStart").is_some() {
         return None;
     }
 
     let port = server.port;
-    let peer = first_pod.replacen("-0.", "-$ordinal.", 1);
-    let last = facts.pod_count() - 1;
+    let peer_host = first_pod_host.replacen("-0.", "-$ordinal.", 1);
+    let last_ordinal = facts.pod_count() - 1;
     let login = login_line(facts)?;
     let script = format!(
         "# Find the other nodes at their new addresses. A node that knows none is left alone.
 {login}for round in $(seq 30); do
   sleep 2
   redis-cli -p {port} cluster nodes | grep -qE 'fail|noaddr' || continue
-  for ordinal in $(seq 0 {last}); do
-    for ip in $(getent hosts {peer} | cut -d ' ' -f 1); do
+  for ordinal in $(seq 0 {last_ordinal}); do
+    for ip in $(getent hosts {peer_host} | cut -d ' ' -f 1); do
       # Meeting a known address again would disturb an election.
       redis-cli -p {port} cluster nodes | grep -qF \" $ip:\" || redis-cli -p {port} cluster meet \
          $ip {port}

@@ -1,4 +1,4 @@
-//! A config file has a comment on the same line as a setting.
+//! Rule: a config file has a comment on the same line as a setting.
 
 use crate::{
     manifest::{Edit, Place},
@@ -21,6 +21,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a crash in a test run, if the line that Redis refused is one with a comment.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // Redis logs the refused line in single quotes, so the closing quote matches its end.
     lines_with_comment(context.facts).iter().find_map(|(line, _)| {
@@ -28,6 +29,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     })
 }
 
+/// Predicts that crash from the manifests alone.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (_, place) = lines_with_comment(facts).into_iter().next()?;
     let why = "Redis would refuse to start: it reads a comment behind a setting as further values";
@@ -40,7 +42,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     for (line, place) in lines_with_comment(facts) {
         let Some((setting, comment)) = line.split_once(" #") else { continue };
         edits.push(Edit::Insert { place: place.clone(), lines: vec![format!("#{comment}")] });
-        edits.push(Edit::replace(&place, "", &line, setting.trim_end()));
+        edits.push(Edit::replace(&place, /* after */ "", &line, setting.trim_end()));
     }
     Some(edits)
 }
@@ -50,21 +52,22 @@ fn lines_with_comment(facts: &ManifestFacts<'_>) -> Vec<(String, Place)> {
     let server = &facts.redis.server;
     let config = &server.config;
 
-    // `#` is no comment in `user`, where it begins a password hash. Nor is it one in a first value,
-    // which may be a password.
+    // In a `user` line, `#` begins a password hash and not a comment. The first value of any
+    // setting is skipped too, because it may be a password that begins with `#`.
     let settings =
         config.names().filter(|name| *name != "user").flat_map(|name| config.settings(name));
-    let commented: Vec<&Place> = settings
+    let commented_places: Vec<&Place> = settings
         .filter(|setting| setting.values.iter().skip(1).any(|word| word.starts_with('#')))
         .map(|setting| &setting.place)
         .collect();
-    if commented.is_empty() {
+    if commented_places.is_empty() {
         return Vec::new();
     }
 
     let mut lines = facts.lines(server);
     lines.retain(|(line, place)| {
-        line.contains(" #") && commented.iter().any(|setting| is_same_line(setting, place))
+        line.contains(" #")
+            && commented_places.iter().any(|commented| is_same_line(commented, place))
     });
     lines
 }

@@ -1,4 +1,4 @@
-//! Docker does not start the Compose service of Redis again after a reboot.
+//! Rule: Docker does not start the Compose service of Redis again after a reboot.
 
 use crate::{
     manifest::{Edit, Object},
@@ -19,6 +19,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Predicts this from the Compose file alone. It is only a hint unless the data must be kept, the
+/// user has stated what Redis is used for, or the project is meant to keep running.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
     let service = facts.set.get(&server.id.workload);
@@ -26,16 +28,17 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
 
     let keeps_data = facts.usage.needs_data()
         && facts.is_persistent()
-        && server.config.is_on("appendonly", false);
-    let matters = keeps_data
+        && server.config.is_on("appendonly", /* default */ false);
+    let outage_matters = keeps_data
         || facts.usage.is_stated()
         || facts.object().is_some_and(Object::runs_unattended);
 
     let why = "Redis would stay down after a reboot of the host: the service has no restart \
                policy that starts it again";
-    vec![facts.warn(why).at(place).for_event(Event::NodeRebooted).hint_if(!matters)]
+    vec![facts.warn(why).at(place).for_event(Event::NodeRebooted).hint_if(!outage_matters)]
 }
 
+/// Adds the key `restart` to the service. If that edit does not fit, changes the existing value.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     const POLICY: &str = "unless-stopped";
     let service = facts.object()?;

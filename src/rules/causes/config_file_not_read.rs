@@ -1,7 +1,10 @@
-//! A config file of the manifests never reaches Redis.
+//! Rule: a config file of the manifests never reaches Redis.
 //!
 //! There are four cases: the file is mounted but no argument names it, an argument names it by the
 //! wrong path, no container mounts its volume, or no pod uses its ConfigMap.
+//!
+//! In a server's parsed `config`, `files` are the files that it reads. `missing` are the files that
+//! it is asked to read, but that the manifests do not contain.
 
 use crate::{
     manifest::{
@@ -54,13 +57,14 @@ const COMMON_SETTINGS: &[&str] = &[
 const DATA_SETTINGS: &[&str] =
     &["appendonly", "dir", "dbfilename", "maxmemory", "replicaof", "slaveof"];
 
+/// Predicts the first three cases from the manifests alone.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     explain_missing_file(facts)
         .or_else(|| explain_file_not_passed(facts))
         .or_else(|| explain_unmounted_volume(facts))
 }
 
-/// Explains a crash at a config file that Redis cannot open.
+/// Explains a crash in a test run, if Redis could not open its config file.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
     let server = &context.facts.redis.server;
@@ -83,11 +87,13 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     })
 }
 
-/// Reports the masters whose `INFO` shows that they read no config file, although one exists.
+/// Reports the masters of a test run whose `INFO` shows that they read no config file, although one
+/// exists.
 fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let mut explanations = Vec::new();
     for (shard, server) in facts.masters(observation) {
-        if shard.config_file.as_deref() != Some("") {
+        let reports_no_file = shard.config_file.as_deref() == Some("");
+        if !reports_no_file {
             continue;
         }
 
@@ -101,17 +107,18 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
     explanations
 }
 
-/// Explains a ConfigMap that holds a config file, and that no pod mounts.
-fn explain_end(facts: &ManifestFacts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
-    let LooseEnd::SpareConfig { holder, key } = end else { return None };
+/// Explains a ConfigMap that holds a config file, and that no pod mounts. A *loose end* is such a
+/// part of the manifests that lacks its counterpart.
+fn explain_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
+    let LooseEnd::SpareConfig { holder: config_map, key } = loose_end else { return None };
     let key_pointer = pointer::join("/data", key);
-    if !is_redis_config(holder.str_at(&key_pointer)?) {
+    if !is_redis_config(config_map.str_at(&key_pointer)?) {
         return None;
     }
 
-    let why = format!("no Redis reads {key}: no pod mounts ConfigMap {}", holder.name());
+    let why = format!("no Redis reads {key}: no pod mounts ConfigMap {}", config_map.name());
     let fix = MOUNT_FIX.replace("the volume", "the ConfigMap");
-    let explanation = facts.warn(why).about(holder, &key_pointer).fix(fix).endangers_data();
+    let explanation = facts.warn(why).about(config_map, &key_pointer).fix(fix).endangers_data();
     Some(explanation.rests_on(FactSource::inferred("no other manifests mount it")))
 }
 
@@ -136,7 +143,7 @@ fn has_conf_argument(command: &ScriptCommand) -> bool {
 }
 
 /// Explains the first mounted config file, if the server reads none of them. If it reads one, the
-/// other files may be meant for another role.
+/// other files may be meant for another role. `proof` ends the message, and says how we know.
 fn explain_unread_file(
     facts: &ManifestFacts<'_>,
     server: &Server,
@@ -158,7 +165,8 @@ fn explain_unread_file(
         }
     }
 
-    // If `sketch` can add the argument, the cautions that apply are derived from its edit.
+    // The rule's usual fix has general cautions about the data. They are not needed if we can build
+    // the edit that adds the argument, because the cautions that apply are derived from that edit.
     let endangers_data = sets_any(&first_file.content, DATA_SETTINGS);
     let needs_cautions =
         endangers_data && facts.insert_first_argument(server, &first_file.path).is_none();
@@ -272,11 +280,11 @@ fn explain_missing_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         let files = facts.set.files_of_volume(&workload, volume);
         files.iter().any(|file| file.path == file_name)
     });
-    let explanation = if let Some((volume, volume_pointer, _)) = unmounted_volume {
+    let explanation = if let Some((volume_name, volume_pointer, _)) = unmounted_volume {
         let why = format!(
-            "{failure}, because no container mounts the volume {volume}, which has that file"
+            "{failure}, because no container mounts the volume {volume_name}, which has that file"
         );
-        let fix = format!("Mount the volume {volume} at {folder}.");
+        let fix = format!("Mount the volume {volume_name} at {folder}.");
         facts.warn(why).at(workload.object.place_of(&volume_pointer)).fix(fix)
     } else if has_start_script {
         // The script may create the file.
@@ -287,6 +295,7 @@ fn explain_missing_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         facts.warn(why).at(argument_place.clone()).fix(format!("Pass {meant_path}."))
     };
 
+    // A `FactSource` says how certain the failure is, and `max` picks the less certain of two.
     let script_source = FactSource::written_if(!has_start_script, "no script makes that file");
     Some(explanation.fails(script_source.max(ManifestFacts::image_source(server))))
 }
@@ -311,7 +320,8 @@ fn find_meant_file(
     None
 }
 
-/// Starts Redis with its mounted config file, or mounts the volume that has one.
+/// Returns edits that start Redis with its mounted config file, or mount the volume that has one.
+/// They are only tried in memory, and never written.
 fn sketch(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let container = facts.container(server)?;

@@ -1,4 +1,4 @@
-//! A config file includes itself.
+//! Rule: a config file includes itself.
 
 use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation};
 
@@ -16,6 +16,8 @@ pub(super) const RULE: CauseRule = CauseRule {
 /// The exit code after SIGSEGV.
 const SEGMENTATION_FAULT: i32 = 139;
 
+/// Explains a crash in a test run, if the config has a cycle of `include` lines and the server
+/// ended with SIGSEGV or ran out of memory.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
     let (path, place) = context.server().config.include_cycle()?;

@@ -1,7 +1,7 @@
-//! A container crash-loops or cannot run.
+//! Rule: a container crash-loops or cannot run.
 //!
-//! This is the general rule for a crash. The rules for particular crashes come before it, and use
-//! the functions here to read the log.
+//! This is the general rule for a crash. The rules for particular crashes are tried before it, and
+//! use the functions here to read the log.
 
 use crate::{
     manifest::Edit,
@@ -22,12 +22,14 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "Redis, Sentinel, an init container or a sidecar crash-loops, or the kubelet \
                   cannot run it. The finding quotes the error.",
     check: crate::rules::exporter::bare_password_file,
+    // No fix suits every crash. `advise` chooses one from the log.
     fix: "",
     confirm,
     repair: Some(repair),
     ..CauseRule::UNKNOWN
 };
 
+/// Explains any crash in a test run by its error, and adds a fix if that error is a known one.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash])?;
     let Some(crash) = context.crash() else { return Some(context.explain(&problem.text)) };
@@ -51,7 +53,8 @@ fn advise(context: &SymptomContext<'_>, log: &str) -> Option<String> {
     log_folder_advice(context, log).or_else(|| crash_advice(log))
 }
 
-/// Returns the fix for a server that may not open its `logfile` in a missing Compose folder.
+/// Returns the fix for a server that is not permitted to open its `logfile`, because the file is on
+/// a Compose bind mount whose folder is missing on the host.
 fn log_folder_advice(context: &SymptomContext<'_>, log: &str) -> Option<String> {
     let log_file = context.server().config.value("logfile")?;
     let cannot_open_log_file = log.contains("log file") && Logged::NotPermitted.is_in(log);
@@ -105,8 +108,8 @@ fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let has_dns_name = facts.pod_name(sentinel, 0).is_some();
     let domain = if has_dns_name { ".$(hostname -d | cut -d. -f2-)" } else { "" };
     let first_pod = facts.pod_name(&facts.redis.server, 0)?;
-    let with_default = format!("${{{variable}:-{first_pod}{domain}}}");
-    Some(vec![Edit::replace(place, "sentinel monitor ", host, with_default)])
+    let host_with_default = format!("${{{variable}:-{first_pod}{domain}}}");
+    Some(vec![Edit::replace(place, "sentinel monitor ", host, host_with_default)])
 }
 
 /// Returns the host in a line of a script that contains `sentinel monitor NAME HOST …`.

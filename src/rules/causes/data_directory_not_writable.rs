@@ -1,4 +1,7 @@
-//! Redis may not write to its data directory.
+//! Rule: Redis is not permitted to write to its data directory.
+//!
+//! The files can show three reasons: Redis runs as a user that does not own the volume, the root
+//! file system is read-only, or the entry point of Redis 8 leaves a new disk to root.
 
 use crate::{
     manifest::{
@@ -38,6 +41,7 @@ const MOUNT_FIX: &str = "Mount a writable volume at the data directory.";
 /// The user that the official images run Redis as.
 const IMAGE_USER: u64 = 999;
 
+/// Explains a failure in a test run, if the log shows that Redis was denied access to a data file.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let log = log_of_failed_server(context)?;
     let line = log
@@ -45,11 +49,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         .iter()
         .rfind(|line| Logged::NotPermitted.is_in(line) && Logged::DataFile.is_in(line))?;
 
-    let released =
+    // If Redis crashed, the report's list of causes shows the crash and not this explanation.
+    let crash_cause =
         context.crash().map(|crash| Cause { text: crash.text.clone(), place: crash.place.clone() });
     let why = "Redis cannot write to its data directory";
     let explanation =
-        Explanation { reported_cause: released, ..context.explain(why).quote(line.as_str()) };
+        Explanation { reported_cause: crash_cause, ..context.explain(why).quote(line.as_str()) };
     if context.upgraded_shard().is_some() {
         return Some(explanation.fix(
             "The old Redis cannot save. Before the rollout, copy its data with `redis-cli --rdb \
@@ -127,6 +132,7 @@ pub(super) fn missing_folder_advice(context: &SymptomContext<'_>, path: &str) ->
     ))
 }
 
+/// Predicts from the manifests alone that the user of Redis may not write to a new volume.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let Some(run_as_user) = facts.field_value("securityContext/runAsUser") else {
         return explain_lost_and_found(facts);
@@ -155,7 +161,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     Some(facts.warn_at_field("securityContext/runAsUser", why))
 }
 
-/// A test run ends before the first snapshot is due, so it needs this prediction too.
+/// Predicts failed writes to a read-only root. Unlike `check`, this is also reported after a test
+/// run, because a run ends before the first snapshot is due.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     Vec::from_iter(explain_read_only_root(facts))
 }
@@ -164,9 +171,9 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
 fn explain_read_only_root(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     const FIELD: &str = "securityContext/readOnlyRootFilesystem";
     let data = &facts.redis.data;
-    let is_read_only = facts.field_value(FIELD)?.as_bool() == Some(true);
+    let has_read_only_root = facts.field_value(FIELD)?.as_bool() == Some(true);
     let has_no_volume = data.volume == Volume::Container && facts.redis.unknown_dir.is_none();
-    if !is_read_only || !has_no_volume {
+    if !has_read_only_root || !has_no_volume {
         return None;
     }
 
@@ -182,7 +189,8 @@ fn explain_read_only_root(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let (append_only, saves_snapshots) = facts.persistence()?;
-    let effect = if append_only && data.below.is_empty() {
+    let has_volume_in_subfolder = !data.below.is_empty();
+    let effect = if append_only && !has_volume_in_subfolder {
         "it would not start"
     } else if saves_snapshots && facts.known_setting("stop-writes-on-bgsave-error", "yes")? == "yes"
     {
@@ -200,7 +208,7 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
     let workload = facts.workload(server)?;
-    let class = match &data.volume {
+    let class_name = match &data.volume {
         Volume::Claim { object, .. } => {
             let claim = facts.set.get(object.as_ref()?)?;
             claim.str_at("/spec/storageClassName")?
@@ -223,14 +231,14 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let group = facts.needed_group()?;
     let writes_to_top_of_disk = data.dir == data.mount_path && facts.is_persistent();
-    let provisioner =
-        facts.set.named("StorageClass", "", class).and_then(|class| class.str_at("/provisioner"));
-    if !writes_to_top_of_disk || !gives_disks(class, provisioner) {
+    let storage_class = facts.set.named("StorageClass", /* namespace */ "", class_name);
+    let provisioner = storage_class.and_then(|class| class.str_at("/provisioner"));
+    if !writes_to_top_of_disk || !gives_disks(class_name, provisioner) {
         return None;
     }
 
     let why = format!(
-        "Redis would not be allowed to write to a disk of class {class}: its image leaves a \
+        "Redis would not be allowed to write to a disk of class {class_name}: its image leaves a \
          directory with lost+found to root"
     );
     let fix = format!("Set `fsGroup: {group}` in the pod's `securityContext`.");
@@ -239,6 +247,7 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
 /// Whether the command changes permissions or deals with `lost+found`.
 fn prepares_disk(command: &ScriptCommand) -> bool {
+    // The search is by words, and `+` separates two words.
     changes_permissions(command) || command.is_given("lost found")
 }
 
@@ -251,12 +260,13 @@ fn changes_permissions(command: &ScriptCommand) -> bool {
 
 /// Whether a script starts Redis. The entry point gives up root only if it starts Redis itself.
 fn starts_by_script(facts: &ManifestFacts<'_>) -> bool {
+    // The scripts of the init containers come first.
     let scripts = facts.scripts(&facts.redis.server);
     let Some(own_script) = scripts.last() else { return false };
     own_script.start.iter().any(|command| command.is_followed)
 }
 
-/// Sets `fsGroup`, which helps neither in Compose nor on a read-only root.
+/// Sets `fsGroup`. Returns `None` in Compose and on a read-only root, where that does not help.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let set_fs_group = facts.set_fs_group()?;
     if facts.is_compose(&facts.redis.server) || explain_read_only_root(facts).is_some() {

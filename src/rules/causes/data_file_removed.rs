@@ -1,4 +1,4 @@
-//! Redis wrote a snapshot or an append-only file, and the file is gone at the next start.
+//! Rule: Redis wrote a snapshot or an append-only file, and the file is gone at the next start.
 
 use crate::{
     manifest::{
@@ -35,6 +35,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that a restart lost in a test run, if the new process loaded no file although
+/// the old one wrote one.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.restarted_shard()?;
     let log = context.new_log()?;
@@ -44,7 +46,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let append_only = shard.persistence.append_only;
-    let (kind, file, proof) = if append_only {
+    let (file_kind, file, log_line) = if append_only {
         let file = shard.config.get("appendfilename").map_or("appendonly.aof", String::as_str);
         ("append-only file", file, log.find(Logged::AppendOnlyCreated))
     } else {
@@ -54,8 +56,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     };
 
     let removal = command_that_moves(context, shard, file);
+    // With `append_only`, the log line says that the new process had to create the file. Otherwise
+    // it only says that the old process saved, so the loss of the file needs other evidence.
     let is_gone = if append_only {
-        proof.is_some() || (is_listed(shard.files_before.as_deref(), file) && removal.is_some())
+        log_line.is_some() || (is_listed(shard.files_before.as_deref(), file) && removal.is_some())
     } else {
         removal.is_some() || !is_listed(shard.files_after.as_deref(), file)
     };
@@ -64,9 +68,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let directory = &shard.persistence.directory;
-    let why =
-        format!("Redis wrote the {kind} {file} in {directory}, and it was gone at the next start");
-    Some(context.explain(why).at(removal.map(|command| command.place)).quote(proof))
+    let why = format!(
+        "Redis wrote the {file_kind} {file} in {directory}, and it was gone at the next start"
+    );
+    Some(context.explain(why).at(removal.map(|command| command.place)).quote(log_line))
 }
 
 /// Whether a listing of the data directory shows the file. `false` if there is no listing.
@@ -95,6 +100,7 @@ fn command_that_moves(
     })
 }
 
+/// Predicts from the manifests alone that a script removes the files of a persistent Redis.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.is_persistent() {
         return None;
@@ -119,7 +125,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         if let [rm_command] = rm_commands[..]
             && rm_command.starts_with("rm ")
         {
-            return Some(vec![Edit::replace(&place, "", rm_command, "true")]);
+            return Some(vec![Edit::replace(&place, /* after */ "", rm_command, "true")]);
         }
     }
     None
@@ -134,7 +140,7 @@ fn command_that_removes(facts: &ManifestFacts<'_>) -> Option<ScriptCommand> {
 }
 
 /// Returns the first command of the start or the `preStop` hook that has at least this effect on
-/// the files.
+/// the files. Removing a file counts as more than moving it.
 fn first_command_with(
     effect: DataFileEffect,
     script: &Script,

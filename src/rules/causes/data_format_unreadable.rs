@@ -1,4 +1,4 @@
-//! The new Redis cannot read the files of the old one.
+//! Rule: after a change of the image, the new Redis cannot read the files of the old one.
 
 use crate::{
     manifest::{FactSource, FileCompatibility, roles::Redis},
@@ -18,6 +18,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains an upgrade that failed in a test run: the new Redis either refuses the RDB format and
+/// does not start, or misses the append-only folder and starts empty.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let [old_image, new_image] = &context.observation.upgrade.as_ref()?.images;
     let place = context.facts.field(context.new_server(), "image");
@@ -54,13 +56,15 @@ pub(super) fn predict_from_tags(facts: &ManifestFacts<'_>, old: &Redis) -> Optio
     let new = facts.redis;
     let new_image = &new.server.id.image;
     let old_image = &old.server.id.image;
-    let FileCompatibility::No { rdb, is_certain } = new_image.reads_files_of(old_image)? else {
+    let FileCompatibility::No { rdb: rdb_version, is_certain } =
+        new_image.reads_files_of(old_image)?
+    else {
         return None;
     };
 
     let old_config = &old.server.config;
-    let writes_rdb = if old_config.is_on("appendonly", false) {
-        old_config.is_on("aof-use-rdb-preamble", true)
+    let writes_rdb = if old_config.is_on("appendonly", /* default */ false) {
+        old_config.is_on("aof-use-rdb-preamble", /* default */ true)
     } else {
         !old_config.saves().is_empty()
     };
@@ -74,8 +78,9 @@ pub(super) fn predict_from_tags(facts: &ManifestFacts<'_>, old: &Redis) -> Optio
 
     let why = format!(
         "{new_image} would not start on the existing data: it cannot read the RDB format of \
-         {old_image}, which is {rdb} or higher"
+         {old_image}, which is {rdb_version} or higher"
     );
+    // The old tag may also stand for an earlier version, whose files can be read.
     let source =
         FactSource::written_if(is_certain, format!("the newest version of {old_image} is running"));
     Some(facts.warn_at_field("image", why).rests_on(source).for_event(Event::Upgrade))

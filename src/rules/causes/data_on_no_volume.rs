@@ -1,4 +1,4 @@
-//! The data directory is on no volume, so its files are lost with the container.
+//! Rule: the data directory is on no volume, so its files are lost with the container.
 
 use crate::{
     manifest::{Edit, FactSource, Workload, roles::Volume},
@@ -25,6 +25,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that a restart lost in a test run, if no volume held the data directory.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let persistence = &context.restarted_shard()?.persistence;
     if !matches!(persistence.storage, StorageKind::Container | StorageKind::BesideClaim) {
@@ -58,6 +59,8 @@ fn claim_name<'a>(workload: &Workload<'a>, volume_name: &'a str) -> Option<&'a s
     }
 }
 
+/// Predicts that loss from the manifests alone. It counts as a failure if the pod has a claim that
+/// seems meant for the data.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
@@ -67,10 +70,11 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    if let Some(mount_path) = claim_mount_pointer(facts) {
+    if let Some(mount_path_pointer) = claim_mount_pointer(facts) {
         let why =
             format!("the claim keeps nothing: the data directory {} is on no volume", data.dir);
-        let explanation = facts.warn(why).at(container.workload.object.place_of(&mount_path));
+        let explanation =
+            facts.warn(why).at(container.workload.object.place_of(&mount_path_pointer));
         let needs_files = (append_only || saves_snapshots) && !facts.redis.replicates;
         if needs_files {
             return Some(explanation.fails(facts.start_source()));
@@ -78,15 +82,17 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return Some(explanation);
     }
 
-    // Without an append-only file, the loss counts only if the data may matter and has no copy.
-    let may_matter = facts.usage.needs_data() || (saves_snapshots && facts.usage.kind().is_none());
-    if !append_only && (!may_matter || facts.redis.replicates) {
+    // Without an append-only file, the loss counts only if the data may matter and no replica has a
+    // copy. It may matter if clients need it, or if a Redis of unknown use saves snapshots.
+    let data_may_matter =
+        facts.usage.needs_data() || (saves_snapshots && facts.usage.kind().is_none());
+    if !append_only && (!data_may_matter || facts.redis.replicates) {
         return None;
     }
 
-    let lost = if append_only { "the append-only file" } else { "the data" };
+    let lost_data = if append_only { "the append-only file" } else { "the data" };
     let explanation = facts.warn(format!(
-        "{lost} goes with the container: {} is on no volume{}",
+        "{lost_data} goes with the container: {} is on no volume{}",
         data.dir,
         facts.unused_claim_note(server)
     ));
@@ -108,8 +114,9 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let workload = facts.workload(server)?;
-    if let Some(mount_path) = claim_mount_pointer(facts) {
-        return Some(vec![Edit::set(workload.object, &mount_path, facts.redis.data.dir.as_str())]);
+    if let Some(mount_path_pointer) = claim_mount_pointer(facts) {
+        let data_directory = facts.redis.data.dir.as_str();
+        return Some(vec![Edit::set(workload.object, &mount_path_pointer, data_directory)]);
     }
 
     match facts.unmounted_claim(server) {

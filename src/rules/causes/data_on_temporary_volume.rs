@@ -1,5 +1,9 @@
-//! The data directory is on a volume that is deleted or left behind, such as an emptyDir or a
+//! Rule: the data directory is on a volume that is deleted or left behind, such as an emptyDir or a
 //! hostPath.
+//!
+//! A test run injects an *event*, such as the deletion of a pod. A *view* is the state of all
+//! servers at one moment of the run, and a *member* is one server in a view. A *shard* is one
+//! master with its data.
 
 use crate::{
     manifest::{Edit, FactSource, roles::Volume},
@@ -34,11 +38,13 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that a restart lost in a test run, if the event destroyed the volume or left it
+/// behind.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.restarted_shard()?;
     let old_master = context.member()?;
     let workload = context.facts.workload(context.server())?;
-    let destroys = context.observation.event?.spec().destroys;
+    let event_destroys = context.observation.event?.spec().destroys;
     let persistence = &shard.persistence;
     let directory = &persistence.directory;
 
@@ -48,16 +54,18 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return Some(explain_left_on_node(context, directory, volume_name));
     }
 
-    let is_pod_replaced = is_pod_replaced(view, old_master, destroys);
+    let is_pod_replaced = is_pod_replaced(view, old_master, event_destroys);
     let volume = persistence.volume.as_ref().and_then(|name| workload.volume(name));
     let is_ephemeral = volume.as_ref().is_some_and(|(_, volume)| volume["ephemeral"].is_object());
-    let storage = match persistence.storage {
+    let storage_description = match persistence.storage {
         StorageKind::HostPath if has_moved => "a directory of its node (hostPath)",
-        StorageKind::Memory if is_pod_replaced || destroys == Destroys::Memory => {
+        StorageKind::Memory if is_pod_replaced || event_destroys == Destroys::Memory => {
             "an emptyDir in memory"
         }
         // Any other volume lasts as long as its pod.
         _ if !is_pod_replaced => return None,
+        // A Compose service runs as a pod. There an emptyDir replaces the container's own files or
+        // an anonymous volume.
         StorageKind::EmptyDir if workload.object.has_data_in_container() => "on no volume",
         StorageKind::EmptyDir if workload.object.is_of_compose() => "an anonymous volume",
         StorageKind::EmptyDir => "an emptyDir",
@@ -66,7 +74,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     };
 
     let unused_claim_note = context.facts.unused_claim_note(context.server());
-    let why = format!("the data directory {directory} is {storage}{unused_claim_note}");
+    let why = format!("the data directory {directory} is {storage_description}{unused_claim_note}");
+    // A Compose service may mount a volume for its data while Redis writes elsewhere.
     if let Some((path, place)) = workload.object.misplaced_volume() {
         let why = format!("{why}; the volume for the data is mounted at {path}");
         return Some(context.explain(why).at(place).fix(mount_advice(directory)).endangers_data());
@@ -78,7 +87,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 /// Whether the old master's pod, and with it the pod's volumes, no longer serves the data.
 ///
 /// The event alone does not decide that: a failover only stops and starts a Compose container.
-fn is_pod_replaced(view: &HealthView, old_master: &Member, destroys: Destroys) -> bool {
+fn is_pod_replaced(view: &HealthView, old_master: &Member, event_destroys: Destroys) -> bool {
     let mut in_old_pod = view.members.iter().filter(|member| member.uid == old_master.uid);
     let Some(member) = in_old_pod.find(|member| member.container == old_master.container) else {
         return true;
@@ -86,7 +95,7 @@ fn is_pod_replaced(view: &HealthView, old_master: &Member, destroys: Destroys) -
 
     // An old pod may still be listed: on a lost node, or beside a renamed workload.
     let has_restarted_in_place = !member.terminating && member.run_id != old_master.run_id;
-    destroys == Destroys::Pod && !has_restarted_in_place
+    event_destroys == Destroys::Pod && !has_restarted_in_place
 }
 
 /// Whether the Redis that was read after the event runs on another node than the old master did.
@@ -118,6 +127,7 @@ fn mount_advice(directory: &str) -> String {
     format!("Mount this volume at {directory}. Copy the data first: the volume is empty.")
 }
 
+/// Predicts the loss from the manifests alone, for a Redis that does not replicate.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
@@ -138,9 +148,10 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let is_temporary =
         matches!(data.volume, Volume::EmptyDir { .. }) && facts.redis.unknown_dir.is_none();
-    let snapshots_may_matter = saves_snapshots && facts.usage.kind().is_none();
-    let may_matter = append_only || snapshots_may_matter || facts.usage.needs_data();
-    if !is_temporary || !may_matter {
+    let is_use_unknown = facts.usage.kind().is_none();
+    let snapshots_may_matter = saves_snapshots && is_use_unknown;
+    let data_may_matter = append_only || snapshots_may_matter || facts.usage.needs_data();
+    if !is_temporary || !data_may_matter {
         return None;
     }
 
@@ -150,9 +161,9 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         Some((pointer, _)) => workload.object.place_of(&pointer),
         None => data.place.clone(),
     };
-    let lost = if append_only { "the append-only file" } else { "the data" };
+    let lost_data = if append_only { "the append-only file" } else { "the data" };
     let why = format!(
-        "{lost} goes with the pod: {} is on a temporary volume{}",
+        "{lost_data} goes with the pod: {} is on a temporary volume{}",
         data.dir,
         facts.unused_claim_note(server)
     );
@@ -174,7 +185,7 @@ pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>
     if object.is_of_compose() {
         return object.edits_for_named_volume(&data.dir, facts.set.root);
     }
-    // Only the cluster knows which node has the data of a claim.
+    // A claim is left as it is, because only the cluster knows which node has its data.
     if matches!(data.volume, Volume::Claim { .. } | Volume::Template { .. }) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! A change makes Redis look for its files elsewhere on the same volume.
+//! Rule: a change makes Redis look for its files elsewhere on the same volume.
 
 use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation};
 
@@ -13,13 +13,16 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that were lost when a test run rolled out the change, if the directory or the
+/// name of the data files differs between the old and the new Redis.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
     let facts = context.facts;
     let server = context.new_server();
+    // This names a volume that outlives the pod, such as `claim data-redis-0`.
     let volume = old.persistence.source.as_ref()?;
 
-    // The path within the volume changes with `dir` or with the mount's `subPath`.
+    // `within` is the path within the volume. It changes with `dir` or with the mount's `subPath`.
     if old.persistence.within != new.persistence.within {
         let why = format!(
             "Redis looks for its data in {} of {volume}, and it is in {}",

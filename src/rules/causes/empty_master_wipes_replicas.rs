@@ -1,4 +1,8 @@
-//! A master restarts without its data and its replicas copy the empty data set.
+//! Rule: a master restarts without its data, and its replicas copy the empty data set.
+//!
+//! A test run injects an *event*, such as a killed container. A *view* is the state of all servers
+//! at one moment of the run, and a *member* is one server in a view. The `run_id` of a member
+//! identifies its process, and the `uid` its pod.
 
 use crate::{
     manifest::{
@@ -37,11 +41,13 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that a restart lost in a test run, although a replica had them. If another rule
+/// knows why the master lost its data, the explanation begins with that cause.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     context.restarted_shard()?;
-    let master = context.member()?;
-    let resync = find_resync_line(context, master);
-    if resync.is_none() && !replica_follows_restarted_master(context, master) {
+    let old_master = context.member()?;
+    let resync_line = find_resync_line(context, old_master);
+    if resync_line.is_none() && !replica_follows_restarted_master(context, old_master) {
         return explain_promoted_empty_replica(context);
     }
 
@@ -61,18 +67,18 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         }
         None => context.explain(why),
     };
-    Some(explanation.quote(resync).endangers_data())
+    Some(explanation.quote(resync_line).endangers_data())
 }
 
-/// Explains a loss by another Redis than the old master: it has no append-only file, restarted
-/// empty in its pod, and was promoted before it had synced.
+/// Explains a loss that a former replica caused: it has no append-only file, restarted empty in its
+/// pod, and was promoted before it had synced.
 fn explain_promoted_empty_replica(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard()?;
     let pod = &shard.read_back.as_ref()?.pod;
     let (promoted, _) = context.view().masters().find(|(master, _)| master.pod == *pod)?;
     let before = &context.observation.before.view;
-    let has_kept_pod = before.replicas().any(|(replica, _)| replica.uid == promoted.uid);
-    if !has_kept_pod || !has_started_as_master(context, promoted) {
+    let was_replica_in_same_pod = before.replicas().any(|(replica, _)| replica.uid == promoted.uid);
+    if !was_replica_in_same_pod || !has_started_as_master(context, promoted) {
         return None;
     }
 
@@ -81,24 +87,26 @@ fn explain_promoted_empty_replica(context: &SymptomContext<'_>) -> Option<Explan
         return None;
     }
 
-    let view = context.later_views().find(|view| is_empty(view, promoted))?;
-    let wiped = find_wiped_replica(view, context.view(), promoted)?;
+    let view_while_empty = context.later_views().find(|view| is_empty(view, promoted))?;
+    let wiped = find_wiped_replica(view_while_empty, context.view(), promoted)?;
     let why = format!(
         "{pod} restarted empty, with appendonly off, and became master before it had synced; {} \
          had the data and was wiped by a full resync",
         wiped.pod
     );
     let explanation = Explanation::new(server, why).at(server.config.place_of("appendonly"));
-    Some(explanation.fix(super::persistence_off::RULE.fix).with_roles(view).endangers_data())
+    let fix = super::persistence_off::RULE.fix;
+    Some(explanation.fix(fix).with_roles(view_while_empty).endangers_data())
 }
 
 /// Whether the manifests turn the append-only file on, or do not show that it is off.
 fn may_have_append_only_file(context: &SymptomContext<'_>, server: &Server) -> bool {
+    // A start is hidden if the manifests do not show all of it, so it may change any setting.
     let mut all_redis = context.facts.roles.redis.iter();
     let has_hidden_start =
         all_redis.any(|redis| redis.server.id == server.id && redis.hidden_start.is_some());
     let is_unknown = has_hidden_start || server.config.unknown("appendonly").is_some();
-    is_unknown || server.config.is_on("appendonly", false)
+    is_unknown || server.config.is_on("appendonly", /* default */ false)
 }
 
 /// Whether the member's process has no keys in this view.
@@ -181,6 +189,7 @@ fn find_resync_line<'a>(context: &SymptomContext<'a>, old_master: &Member) -> Op
     None
 }
 
+/// Predicts the wipe from the manifests alone, for a Redis with Sentinels and without persistence.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.is_watched() || !writes_nothing_to_disk(facts) {
         return None;
@@ -192,9 +201,12 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
 /// Whether both the append-only file and snapshots are known to be off.
 fn writes_nothing_to_disk(facts: &ManifestFacts<'_>) -> bool {
-    facts.persistence() == Some((false, false))
+    facts
+        .persistence()
+        .is_some_and(|(append_only, saves_snapshots)| !append_only && !saves_snapshots)
 }
 
+/// Reports the risk of `check` as one that depends on timing, so that a test run may pass by luck.
 /// The restart races with the failover, unless the start script waits or asks the Sentinels.
 fn race(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let explanation = check(facts)?;

@@ -1,4 +1,4 @@
-//! A full Redis evicts keys that are meant to be kept.
+//! Rule: a full Redis evicts keys that are meant to be kept.
 
 use crate::{
     manifest::{Edit, applications::Use},
@@ -27,11 +27,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that were lost when a test run filled the memory, if Redis evicted keys.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard()?;
-    let capacity = context.observation.capacity.as_ref()?;
-    let maxmemory = capacity.maxmemory_bytes?;
-    if capacity.when_full != Some(WhenFull::Evicts) {
+    let measurements = context.observation.capacity.as_ref()?;
+    let maxmemory = measurements.maxmemory_bytes?;
+    if measurements.when_full != Some(WhenFull::Evicts) {
         return None;
     }
 
@@ -44,6 +45,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     Some(context.explain(why).at(place))
 }
 
+/// Predicts the eviction from the manifests alone, if they show that the data is meant to be kept.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let Some(policy) = evicting_policy(facts) else { return Vec::new() };
     // The rule `cache-and-queue-share-redis` reports this case.
@@ -51,11 +53,11 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
         return Vec::new();
     }
 
-    // Without a known use, only an append-only file on a lasting volume shows that the data is
-    // meant to be kept.
+    // If no client is known to need the data, only an append-only file on a volume that outlives
+    // the pod shows that it is meant to be kept.
     let redis = facts.redis;
-    let persists =
-        redis.server.config.is_on("appendonly", false) && redis.data.volume.outlives_the_pod();
+    let persists = redis.server.config.is_on("appendonly", /* default */ false)
+        && redis.data.volume.outlives_the_pod();
     let why = if facts.usage.needs_data() {
         format!("a full Redis would evict data that its clients need: the policy is {policy}")
     } else if persists && policy.starts_with("allkeys") {

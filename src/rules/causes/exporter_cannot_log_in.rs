@@ -1,4 +1,4 @@
-//! Redis requires a password, and the metrics exporter in its pod has none.
+//! Rule: Redis requires a password, and the metrics exporter in its pod has none.
 
 use crate::{
     manifest::roles::{Script, ScriptCommand, Variable},
@@ -21,6 +21,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Predicts the failed login from the manifests alone. Reports nothing if a variable or an argument
+/// may give the exporter a password.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     facts.redis.password.as_ref()?;
     let server = &facts.redis.server;
@@ -35,7 +37,9 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
     let scripts = Script::read_up_to(facts.set, &container);
-    if scripts.last()?.at_start().any(may_pass_password) {
+    // The scripts of the init containers come first.
+    let exporter_script = scripts.last()?;
+    if exporter_script.at_start().any(may_pass_password) {
         return None;
     }
 
@@ -51,6 +55,8 @@ fn may_hold_password(variable: &Variable) -> bool {
     may_be_in_address || is_password_option(&variable.name)
 }
 
+/// Whether the command has an argument that may be a password, or runs a script that we cannot
+/// read.
 fn may_pass_password(command: &ScriptCommand) -> bool {
     let is_unread_script = !command.is_followed && command.program().ends_with("sh");
     is_unread_script || command.words.iter().any(|word| may_be_password_argument(word))

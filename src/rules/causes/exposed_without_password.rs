@@ -1,4 +1,4 @@
-//! A Redis without a password is reachable from other machines.
+//! Rule: a Redis without a password is reachable from other machines.
 
 use crate::{
     manifest::{ManifestSet, Object, Workload, json},
@@ -33,10 +33,13 @@ const GATEWAY_KINDS: [&str; 8] = [
     "HTTPProxy",
 ];
 
+/// Reports a port that Compose publishes, or else the first Kubernetes object that exposes Redis.
+/// It reads only the manifests.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let is_tls_only = server.tls.is_some() && server.port == 0;
-    let needs_certificate = is_tls_only && server.config.is_on("tls-auth-clients", true);
+    let needs_certificate =
+        is_tls_only && server.config.is_on("tls-auth-clients", /* default */ true);
     if facts.has_login() || needs_certificate {
         return None;
     }
@@ -85,27 +88,27 @@ pub(crate) struct Exposure<'set> {
 }
 
 impl<'set> Exposure<'set> {
-    fn new(object: &'set Object, pointer: &str, how: &str) -> Self {
-        Self { object, pointer: pointer.into(), how: how.into() }
+    fn new(object: &'set Object, pointer: &str, description: &str) -> Self {
+        Self { object, pointer: pointer.into(), how: description.into() }
     }
 
     /// Returns the first exposure of a Service: its type, its external IPs, or a route to it.
-    pub(crate) fn for_service(set: &'set ManifestSet, service: &'set Object) -> Option<Self> {
+    pub(crate) fn for_service(manifests: &'set ManifestSet, service: &'set Object) -> Option<Self> {
         if let Some(kind @ ("LoadBalancer" | "NodePort")) = service.str_at("/spec/type") {
             return Some(Self::new(service, "/spec/type", &format!("is of type {kind}")));
         }
         if !json::list(&service.json, "/spec/externalIPs").is_empty() {
             return Some(Self::new(service, "/spec/externalIPs", "has external addresses"));
         }
-        Self::routes_to(set, service).next()
+        Self::routes_to(manifests, service).next()
     }
 
     /// Returns an exposure for each object that routes external traffic to the Service.
     pub(crate) fn routes_to(
-        set: &'set ManifestSet,
+        manifests: &'set ManifestSet,
         service: &'set Object,
     ) -> impl Iterator<Item = Self> {
-        let routes = set
+        let routes = manifests
             .objects
             .iter()
             .filter(|object| leads_to(object, service.namespace(), service.name()));
@@ -129,23 +132,23 @@ impl<'set> Exposure<'set> {
 }
 
 /// Whether the object routes external traffic to the Service with this namespace and name.
-fn leads_to(object: &Object, namespace: &str, service: &str) -> bool {
+fn leads_to(object: &Object, namespace: &str, service_name: &str) -> bool {
     let kind = object.kind();
     if kind == "ConfigMap" {
-        return publishes_port(object, namespace, service);
+        return publishes_port(object, namespace, service_name);
     }
     if !kind.contains("Route") && !GATEWAY_KINDS.contains(&kind) {
         return false;
     }
 
     let is_in_namespace = object.namespace() == namespace;
-    if kind == "ServiceExport" && is_in_namespace && object.name() == service {
+    if kind == "ServiceExport" && is_in_namespace && object.name() == service_name {
         return true;
     }
 
     // A route in another namespace must name the namespace of the Service too.
     let spec = &object.json["spec"];
-    if !any_field(spec, &|key, text| names_service(key, text, service)) {
+    if !any_field(spec, &|key, text| names_service(key, text, service_name)) {
         return false;
     }
     is_in_namespace || any_field(spec, &|key, text| names_namespace(key, text, namespace))
@@ -153,17 +156,17 @@ fn leads_to(object: &Object, namespace: &str, service: &str) -> bool {
 
 /// Whether the ConfigMap has an entry by which ingress-nginx publishes a port of the Service:
 /// `"6379": namespace/service:port`.
-fn publishes_port(config_map: &Object, namespace: &str, service: &str) -> bool {
-    let prefix = format!("{namespace}/{service}:");
+fn publishes_port(config_map: &Object, namespace: &str, service_name: &str) -> bool {
+    let prefix = format!("{namespace}/{service_name}:");
     json::map(&config_map.json, "/data").iter().any(|(port, target)| {
         port.parse::<u16>().is_ok() && target.as_str().is_some_and(|text| text.starts_with(&prefix))
     })
 }
 
 /// Whether a field of a route names the Service, alone or as the first label of a host.
-fn names_service(key: &str, text: &str, service: &str) -> bool {
+fn names_service(key: &str, text: &str, service_name: &str) -> bool {
     ["name", "serviceName", "host", "service"].contains(&key)
-        && text.split('.').next() == Some(service)
+        && text.split('.').next() == Some(service_name)
 }
 
 /// Whether a field of a route names the namespace, alone or in a host such as `redis.shop.svc`.

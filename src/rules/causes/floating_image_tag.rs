@@ -1,4 +1,4 @@
-//! The image's tag names no version, so a restart may pull another one.
+//! Rule: the image's tag names no version, so a restart may pull another one.
 
 use crate::{
     manifest::ImageRef,
@@ -17,6 +17,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Reports such a tag in the manifests, if Redis keeps files that another version would have to
+/// read.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let image = &facts.redis.server.id.image;
     let has_no_number = image.is_official() && image.digest.is_none() && image.major().is_none();
@@ -39,6 +41,7 @@ fn pinning_advice(image: &ImageRef) -> String {
     let full_name = format!("{}/{}", image.registry, image.repository);
     let name = full_name.trim_start_matches("docker.io/").trim_start_matches("library/");
 
+    // Any version tag shows whether the publisher has withdrawn them all, so the 7 is arbitrary.
     let with_any_version = ImageRef { tag: Some("7".into()), ..image.clone() };
     if with_any_version.withdrawn_to().is_some() {
         return format!(

@@ -1,6 +1,7 @@
-//! A change uses a Flux variable that has no value.
+//! Rule: a change uses a Flux variable that has no value.
 //!
-//! The `gate` command detects this itself, so the rule has only its texts.
+//! The `gate` command, which compares the old and the new manifests, detects this itself. This file
+//! has only the rule's texts.
 
 use crate::{rules::CauseRule, verdicts::rule_ids};
 

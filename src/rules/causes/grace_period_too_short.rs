@@ -1,4 +1,4 @@
-//! The grace period ends before Redis has saved.
+//! Rule: the termination grace period ends before Redis has saved.
 
 use crate::{
     manifest::Edit,
@@ -33,7 +33,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
 pub(super) const KILLED_BEFORE_SAVE: &str =
     "Redis was killed before it could save: SIGTERM did not end it within its grace period";
 
-/// How fast a fast core saves a data set of small keys.
+/// The speed at which a fast CPU core saves a data set of small keys: 100 MiB per second.
 const SAVED_BYTES_PER_SECOND: u64 = 100 << 20;
 
 /// Kubernetes' default for `terminationGracePeriodSeconds`.
@@ -42,6 +42,8 @@ const DEFAULT_GRACE_SECONDS: u64 = 30;
 /// The shortest grace period that a repair sets.
 const MIN_REPAIRED_GRACE_SECONDS: u64 = 60;
 
+/// Explains a test run that measured too slow a save, or that lost writes because Redis was killed
+/// during a graceful stop.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if context.capacity_at_limit(CapacityLimit::GracePeriod).is_some() {
         let why = "the grace period may end before Redis has saved a full data set";
@@ -56,6 +58,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let log = context.old_log()?;
+    // If the save ended, with or without success, or Redis exited, then it did not lack time.
     let has_finished = logs::final_save(log).is_some()
         || log.has(Logged::FinalSaveFailed)
         || log.has(Logged::Exits);
@@ -67,7 +70,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     Some(point_at_grace_period(context, context.explain(KILLED_BEFORE_SAVE).quote(line)))
 }
 
-/// Adds the line of the grace period, and for Compose a fix that uses its name for the field.
+/// Points the explanation at the line of the grace period. For Compose, it also adds a fix with the
+/// name that the field has there.
 fn point_at_grace_period(context: &SymptomContext<'_>, explanation: Explanation) -> Explanation {
     let explanation = explanation.at(context.field("terminationGracePeriodSeconds"));
     if context.facts.is_compose(context.server()) {
@@ -77,12 +81,14 @@ fn point_at_grace_period(context: &SymptomContext<'_>, explanation: Explanation)
     }
 }
 
+/// Predicts from the manifests alone that a full data set takes too long to save.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let maxmemory = facts.redis.maxmemory().flatten()?;
     let (append_only, saves_snapshots) = facts.persistence()?;
     let needs_final_save = facts.is_persistent() && saves_snapshots && !append_only;
     let grace = grace_seconds(facts);
-    if !needs_final_save || grace >= maxmemory / SAVED_BYTES_PER_SECOND {
+    let save_seconds = maxmemory / SAVED_BYTES_PER_SECOND;
+    if !needs_final_save || grace >= save_seconds {
         return None;
     }
 
@@ -93,7 +99,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     Some(facts.warn_at_field("terminationGracePeriodSeconds", why))
 }
 
-/// Triples the grace period, or the estimated time of a full save if that is longer.
+/// Sets the grace period to three times its old value, or three times the estimated time of a full
+/// save if that is longer.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let save_seconds = facts.redis.maxmemory().flatten().unwrap_or(0) / SAVED_BYTES_PER_SECOND;
     let tripled = grace_seconds(facts).max(save_seconds).saturating_mul(3);

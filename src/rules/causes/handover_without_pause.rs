@@ -1,4 +1,7 @@
-//! A terminating pod asks the Sentinels for a failover while its Redis still takes writes.
+//! Rule: a terminating pod asks the Sentinels for a failover while its Redis still takes writes.
+//!
+//! An *observation* is the record of a test run, which injects an *event* such as the deletion of a
+//! pod. A *shard* is one master with its data.
 
 use crate::{
     manifest::{Place, roles::Server},
@@ -27,6 +30,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a run that failed because writes from during the event were lost.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !matches!(context.symptom.kind, SymptomKind::LostInFlight { .. }) {
         return None;
@@ -34,7 +38,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     explain_lossy_handover(context.facts, context.observation)
 }
 
-/// Reports the loss even if the settings allow it, because a planned stop need not lose writes.
+/// Reports the loss also for a run that tolerates it because the settings allow it. A planned stop
+/// need not lose any writes.
 fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     if observation.is_upgrade() {
         return Vec::new();
@@ -59,23 +64,23 @@ pub(super) fn explain_lossy_handover(
         return None;
     }
 
-    let command = find_in_pod(facts, server, |server| failover_command(facts, server));
-    let hook = find_in_pod(facts, server, |server| facts.field(server, "lifecycle/preStop"));
-    let request = observation.logged(Logged::FailoverRequested);
+    let command_place = find_in_pod(facts, server, |server| failover_command(facts, server));
+    let hook_place = find_in_pod(facts, server, |server| facts.field(server, "lifecycle/preStop"));
+    let request_line = observation.logged(Logged::FailoverRequested);
 
-    // A Sentinel that logs to a file, or only warnings, does not show the request. Without its log,
-    // the manifests must have both a hook and the command.
+    // A Sentinel that logs to a file, or logs only warnings, does not show the request. If even the
+    // line with its id is missing, the manifests must have both a hook and the command instead.
     let has_sentinel_log = observation.logged(Logged::SentinelId).is_some();
-    let place = if has_sentinel_log && request.is_some() {
-        command.or(hook)?
-    } else if !has_sentinel_log && hook.is_some() {
-        command?
+    let place = if has_sentinel_log && request_line.is_some() {
+        command_place.or(hook_place)?
+    } else if !has_sentinel_log && hook_place.is_some() {
+        command_place?
     } else {
         return None;
     };
 
     let why = "the pod asks the Sentinels for a failover while its Redis still takes writes";
-    Some(Explanation::new(server, why).at(place).quote(request).for_event(event))
+    Some(Explanation::new(server, why).at(place).quote(request_line).for_event(event))
 }
 
 /// Whether the shard kept all writes from before the event, and lost some from during the event.
@@ -96,11 +101,11 @@ fn find_in_pod(
 /// Returns the location of `SENTINEL FAILOVER` in the server's `preStop` hook or in a shell trap.
 fn failover_command(facts: &ManifestFacts<'_>, server: &Server) -> Option<Place> {
     let scripts = facts.scripts(server);
-    let script = scripts.last()?;
-    let command = script
+    let own_script = scripts.last()?;
+    let command = own_script
         .pre_stop
         .iter()
-        .chain(script.at_start())
+        .chain(own_script.at_start())
         .find(|command| command.is_given("sentinel failover"))?;
     Some(command.place.clone())
 }

@@ -1,4 +1,8 @@
-//! A `preStop` or `postStart` hook fails.
+//! Rule: a `preStop` or `postStart` hook fails.
+//!
+//! A *sign* is evidence from a test run that need not mean that the run failed. Here it is the
+//! Kubernetes event about the hook. A *stand-in* is the set of local programs that ran in place of
+//! an image.
 
 use crate::{
     manifest::{
@@ -32,7 +36,7 @@ pub(super) const RULE: CauseRule = CauseRule {
 const STOPPED_EXIT_CODES: [i32; 3] = [0, 137, 143];
 
 /// The result of a failed hook, as far as the kubelet's event reports it. A current kubelet reports
-/// neither field.
+/// neither the exit code nor the error.
 struct HookOutcome<'m> {
     exit_code: Option<&'m str>,
     /// The line of the hook's output that names the error.
@@ -83,27 +87,33 @@ fn is_failed_post_start(sign: &Sign<'_>, pod: &str) -> bool {
     matches!(sign.kind, SignKind::FailedHook("postStart", warning) if warning.object == pod)
 }
 
+/// Explains the event about a failed hook, with the fix that suits the hook. Returns `None` for any
+/// other sign.
 fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
-    let SignKind::FailedHook(hook, warning) = sign.kind else { return None };
+    let SignKind::FailedHook(hook_name, warning) = sign.kind else { return None };
     let outcome = HookOutcome::parse(&warning.message);
     let exit_note = match outcome.exit_code {
         Some(code) => format!(" with exit code {code}"),
         None => String::new(),
     };
-    let why = format!("the {hook} hook of {} fails{exit_note}", sign.container_label());
-    let place = sign.field(facts, &format!("/lifecycle/{hook}"));
+    let why = format!("the {hook_name} hook of {} fails{exit_note}", sign.container_label());
+    let place = sign.field(facts, &format!("/lifecycle/{hook_name}"));
     let explanation = sign.explain(facts, why).at(place).quote(outcome.error);
     let Some(container) = sign.spec(facts) else { return Some(explanation) };
 
     // The hook may fail only because the stand-in for its image lacks a program.
     let stand_in = ImageStandIn::observed(sign.observation, text(container.json, "/image"));
-    if let Some(lack) = stand_in.and_then(|stand_in| stand_in.lacks_tool(warning.message.lines())) {
-        let why =
-            format!("the {hook} hook of {} was not tested: it fails here", sign.container_label());
-        return Some(Explanation { why, ..explanation.fails(lack.into()) });
+    if let Some(missing_tool) =
+        stand_in.and_then(|stand_in| stand_in.lacks_tool(warning.message.lines()))
+    {
+        let why = format!(
+            "the {hook_name} hook of {} was not tested: it fails here",
+            sign.container_label()
+        );
+        return Some(Explanation { why, ..explanation.fails(missing_tool.into()) });
     }
 
-    if hook == "postStart" {
+    if hook_name == "postStart" {
         return Some(explanation.fix(
             "Let the hook wait until Redis answers: it starts at the same time. Check its \
              command, port and password.",
@@ -113,7 +123,7 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
     // A hook that shuts Redis down is killed with its container.
     let commands = commands_of(list(container.json, "/lifecycle/preStop/exec/command"));
     let ends_itself = commands.iter().any(may_shut_down) && outcome.may_be_killed();
-    // When all pods stop at once, none can take over.
+    // If the run stopped all pods at once, the hook had no other pod to hand over to.
     let has_no_peer =
         sign.observation.event.is_some_and(|event| event.spec().needs == EventNeeds::SeveralPods);
     let explanation = explanation.hint_if(ends_itself || has_no_peer);

@@ -1,4 +1,7 @@
-//! An image change was not tested, because the same local program ran in place of both images.
+//! Rule: an image change was not tested, because the same local program ran in place of both
+//! images.
+//!
+//! A program of this machine that a test run uses in place of an image is called a *stand-in*.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},

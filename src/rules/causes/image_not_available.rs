@@ -1,4 +1,4 @@
-//! A Sentinel, replica or proxy could not run, because its image is not available.
+//! Rule: a Sentinel, replica or proxy could not run, because its image is not available.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},
@@ -15,9 +15,10 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a container that a test run left out, and points at its `image` in the manifests.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let SymptomKind::LeftOut { part } = context.symptom.kind else { return None };
-    let (workload_key, _, image) = context.observation.left_out.get(part)?;
+    let SymptomKind::LeftOut { part: index } = context.symptom.kind else { return None };
+    let (workload_key, _container_name, image) = context.observation.left_out.get(index)?;
     let mut workloads = context.facts.set.manifests.workloads();
     let workload = workloads.find(|workload| workload.object.key().to_string() == *workload_key)?;
     let container = workload.containers().find(|container| container.json["image"] == *image)?;

@@ -1,4 +1,4 @@
-//! The publisher has removed the image's tag.
+//! Rule: the publisher has removed the image's tag.
 
 use crate::{
     manifest::roles::Server,
@@ -20,7 +20,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
-/// Checks the pod of Redis, and those of the Sentinels that have a workload of their own.
+/// Looks for withdrawn images in the manifests: in the pod of Redis, and in those of the Sentinels
+/// that have a workload of their own.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let redis = &facts.redis.server;
     let mut explanations = Vec::from_iter(explain_withdrawn_image(facts, redis));

@@ -1,4 +1,7 @@
-//! Masters that do not know each other share a Service or a claim.
+//! Rule: masters that do not know each other share a Service or a claim.
+//!
+//! An *observation* is the record of a test run. It has one *shard* for each master, with that
+//! master's settings and storage.
 
 use crate::{
     manifest::{Object, roles::Volume},
@@ -24,17 +27,18 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Warns about the independent masters that a test run saw, even if the run lost nothing.
 fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let server = &facts.redis.server;
     let view = &observation.before.view;
-    let workload = server.id.workload.to_string();
-    let masters = view.masters().filter(|(member, _)| member.workload == workload).count();
-    if observation.topology != RedisTopology::Independent || masters < 2 {
+    let workload_key = server.id.workload.to_string();
+    let master_count = view.masters().filter(|(member, _)| member.workload == workload_key).count();
+    if observation.topology != RedisTopology::Independent || master_count < 2 {
         return Vec::new();
     }
     let Some(risk) = describe_risk(facts, observation) else { return Vec::new() };
 
-    let why = format!("the {masters} replicas of the workload are independent masters {risk}");
+    let why = format!("the {master_count} replicas of the workload are independent masters {risk}");
     let place = facts.workload_field(server, "/spec/replicas");
     vec![Explanation::new(server, why).at(place).with_roles(view).predicted().endangers_data()]
 }
@@ -65,6 +69,8 @@ fn has_folder_per_pod(facts: &ManifestFacts<'_>, workload: &Object) -> bool {
     workload.at(&format!("{}/subPathExpr", facts.redis.data.mount)).is_some()
 }
 
+/// Predicts independent masters from the manifests alone: several pods behind one Service, without
+/// replication, cluster mode or Sentinels.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if facts.pod_count() <= 1 || facts.redis.replicates {
         return None;
@@ -82,6 +88,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     Some(facts.warn(why).at(facts.object()?.place_of("/spec/replicas")).endangers_data())
 }
 
+/// Explains a failure of a test run that independent masters caused.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     explain_split_by_upgrade(context).or_else(|| explain_overwritten_files(context))
 }
@@ -89,19 +96,19 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 /// Explains an upgrade that turned one master into several. Clients that reach a new master do not
 /// find their data.
 fn explain_split_by_upgrade(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let masters = context.observation.masters_split_by_upgrade().len();
-    let reached_another_pod = context
-        .shard()
-        .is_some_and(|shard| shard.read_back.as_ref().is_some_and(|read| read.pod != shard.pod));
+    let master_count = context.observation.masters_split_by_upgrade().len();
+    let reached_another_pod = context.shard().is_some_and(|shard| {
+        shard.read_back.as_ref().is_some_and(|read_back| read_back.pod != shard.pod)
+    });
     let explains_symptom =
         reached_another_pod || context.has_problem(&[ProblemKind::SeveralMasters]);
-    if masters == 0 || !explains_symptom {
+    if master_count == 0 || !explains_symptom {
         return None;
     }
 
     let why = format!(
-        "one master becomes {masters} independent masters, which do not replicate: a client may \
-         not find what it wrote"
+        "one master becomes {master_count} independent masters, which do not replicate: a client \
+         may not find what it wrote"
     );
     let place = context.facts.workload_field(context.server(), "/spec/replicas");
     Some(context.explain(why).at(place).endangers_data())
@@ -119,11 +126,16 @@ fn explain_overwritten_files(context: &SymptomContext<'_>) -> Option<Explanation
     }
     let claim = persistence.source.as_ref()?;
 
-    let first = &shards.first()?.persistence;
+    let first_persistence = &shards.first()?.persistence;
+    // `source` names the claim, and `within` is the path of the data directory in it.
     let share_directory = shards.iter().all(|shard| {
-        shard.persistence.source == first.source && shard.persistence.within == first.within
+        shard.persistence.source == first_persistence.source
+            && shard.persistence.within == first_persistence.within
     });
-    if !share_directory || !first.append_only || has_folder_per_pod(facts, facts.object()?) {
+    if !share_directory
+        || !first_persistence.append_only
+        || has_folder_per_pod(facts, facts.object()?)
+    {
         return None;
     }
 

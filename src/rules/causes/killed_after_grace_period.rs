@@ -1,4 +1,6 @@
-//! A container does not stop within its grace period, and is killed.
+//! Rule: a container does not stop within its grace period, and is killed.
+//!
+//! A *sign* is evidence from a test run, such as this kill, that need not mean that the run failed.
 
 use crate::{
     rules::{
@@ -20,13 +22,16 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains the kill of a container in a pod with Redis or Sentinel. It is only a hint, unless the
+/// container is Redis itself or its delay prolongs an outage.
 fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let member = sign.member?;
     if sign.kind != SignKind::Killed {
         return None;
     }
 
-    // A StatefulSet starts the new pod only after the old one is gone.
+    // A StatefulSet starts the new pod only after the old one is gone. Without a replica, Redis is
+    // down for all that time.
     let prolongs_outage = facts.server_of(member).id.workload.kind == "StatefulSet"
         && sign.observation.before.view.replicas().next().is_none();
     let why =

@@ -1,4 +1,4 @@
-//! A line break in a script cuts the options off a command of Redis.
+//! Rule: a line break in a script cuts the options off a command of Redis.
 
 use crate::{
     base::products,
@@ -38,21 +38,22 @@ const DATA_SETTINGS: [&str; 10] = [
     "save",
     "slaveof",
 ];
+/// Replaces the rule's usual fix if one of [`DATA_SETTINGS`] is cut off.
 const CAREFUL_FIX: &str = "Put the command on one line. If that turns on `appendonly`, run \
                            `CONFIG SET appendonly yes` first; if it changes `dir` or a file name, \
                            copy the data. `replicaof` and `maxmemory` can delete keys.";
 
-/// Checks the start scripts of Redis and its Sentinels. A server starts without the lost options,
-/// so a test run may show no symptom.
+/// Checks the start scripts of Redis and its Sentinels. Unlike `check`, this is also reported after
+/// a test run: a server starts without the lost options, so the run may show no failure.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let mut explanations = Vec::new();
     for server in facts.own_servers() {
         let scripts = facts.scripts(server);
         let Some(container) = facts.container(server) else { continue };
-        let Some(script) = scripts.last() else { continue };
-        let Some(mut explanation) = explain(facts, &container, &script.start) else { continue };
+        let Some(own_script) = scripts.last() else { continue };
+        let Some(mut explanation) = explain(facts, &container, &own_script.start) else { continue };
 
-        if script.start.iter().any(has_cut_off_data_setting) {
+        if own_script.start.iter().any(has_cut_off_data_setting) {
             explanation = explanation.fix(CAREFUL_FIX).endangers_data();
         }
         explanations.push(explanation);
@@ -65,8 +66,8 @@ fn has_cut_off_data_setting(command: &ScriptCommand) -> bool {
     is_option(command.program()) && DATA_SETTINGS.iter().any(|name| command.is_given(name))
 }
 
-/// Checks the containers that set up a cluster. A test run needs no prediction for these, because
-/// it sees them fail.
+/// Checks the containers that set up a Redis Cluster. This is reported only when nothing runs,
+/// because a test run sees these containers fail.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let mut setups = facts
         .cluster_setups()
@@ -87,7 +88,8 @@ fn explain(
     })?;
     let options = &commands[index];
 
-    // A `$(…)` in the line of the options is listed before them, and is skipped here.
+    // Find the command on an earlier line. A `$(…)` in the line of the options is also listed
+    // before them, so it must be skipped.
     let cut_command = commands[..index].iter().rfind(|command| command.place != options.place)?;
     if !is_redis_program(cut_command) {
         return None;

@@ -1,4 +1,4 @@
-//! Redis requests less memory than it is meant to use.
+//! Rule: Redis requests less memory than it is meant to use.
 
 use crate::{
     manifest::Quantity,
@@ -21,19 +21,20 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Compares the container's memory request in the manifests with `maxmemory`, if both are known.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     const REQUEST_FIELD: &str = "resources/requests/memory";
-    let request = Quantity::of(facts.field_value(REQUEST_FIELD)?).ok()?.units();
-    let maxmemory = facts.redis.maxmemory().flatten()?;
-    if request >= maxmemory {
+    let request_bytes = Quantity::of(facts.field_value(REQUEST_FIELD)?).ok()?.units();
+    let maxmemory_bytes = facts.redis.maxmemory().flatten()?;
+    if request_bytes >= maxmemory_bytes {
         return None;
     }
 
     let why = format!(
         "a node under memory pressure would evict a full Redis early: it requests {} and \
          maxmemory is {}",
-        format_size(request),
-        format_size(maxmemory)
+        format_size(request_bytes),
+        format_size(maxmemory_bytes)
     );
     Some(facts.warn_at_field(REQUEST_FIELD, why))
 }

@@ -1,4 +1,4 @@
-//! Nothing limits the memory of Redis.
+//! Rule: nothing limits the memory of Redis.
 
 use crate::{
     manifest::{Edit, applications::Use},
@@ -24,16 +24,19 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
 
 const WHY: &str = "Redis may fill its node: it has neither maxmemory nor a memory limit";
 
+/// Warns after a test run that filled the memory, if it found neither limit.
 fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
-    let Some(capacity) = &observation.capacity else { return Vec::new() };
-    let has_limit = capacity.maxmemory_bytes.is_some() || capacity.memory_limit_bytes.is_some();
+    let Some(measurements) = &observation.capacity else { return Vec::new() };
+    let has_limit =
+        measurements.maxmemory_bytes.is_some() || measurements.memory_limit_bytes.is_some();
     if has_limit || !observation.filled(Fills::Memory) {
         return Vec::new();
     }
     vec![facts.warn_at_setting("maxmemory", WHY).predicted().for_event(Event::MemoryFull)]
 }
 
-/// A cache grows without end, so `verify` reports it too, and not only `check`.
+/// Reports the result of `check` for a cache, which grows without end. This way `verify` shows it
+/// after a test run too, and not only the command `check`.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     if facts.usage.kind() != Some(Use::Cache) {
         return Vec::new();
@@ -42,7 +45,8 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     vec![explanation.fix("Set `maxmemory` and `maxmemory-policy allkeys-lru`.")]
 }
 
-/// Returns edits that follow the advice for a cache, with an invented size.
+/// Returns edits that follow the advice for a cache. They are only tried in memory, so the size is
+/// invented.
 fn sketch(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if facts.usage.kind() != Some(Use::Cache) {
         return None;
@@ -52,9 +56,13 @@ fn sketch(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     Some(edits)
 }
 
+/// Reports manifests that set no limit of any kind. It is only a hint if the lack of a limit seems
+/// deliberate, or if Redis is not expected to fill up.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let has_limit = facts.redis.maxmemory()?.is_some()
+    // Report nothing if only the running container knows `maxmemory`.
+    let maxmemory = facts.redis.maxmemory()?;
+    let has_limit = maxmemory.is_some()
         || facts.redis.memory_limit(facts.set).is_some()
         || !facts.set.of_kind("LimitRange", &server.id.workload.namespace).is_empty();
     if has_limit {
@@ -63,11 +71,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let is_deliberate =
         server.config.value("maxmemory") == Some("0") && !facts.usage.is_written_cache();
-    Some(
-        facts
-            .warn_at_setting("maxmemory", WHY)
-            .hint_if(is_deliberate || !is_expected_to_fill(facts)),
-    )
+    let explanation = facts.warn_at_setting("maxmemory", WHY);
+    Some(explanation.hint_if(is_deliberate || !is_expected_to_fill(facts)))
 }
 
 /// Whether Redis is expected to fill up: a client uses it as a cache, or it has an eviction policy.

@@ -1,4 +1,4 @@
-//! A setting has a typing error.
+//! Rule: the name of a Redis setting has a typing error.
 
 use crate::{
     manifest::Edit,
@@ -35,12 +35,14 @@ struct Misspelling<'a> {
     meant: &'static str,
 }
 
+/// Explains a crash in a test run, if the line that Redis refused has the misspelt name.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let Misspelling { written, meant } = find_misspelling(context.facts)?;
     let crash = super::container_does_not_start::explain_refused_line(context, written)?;
     Some(crash.fix(format!("Correct {written} to {meant}.")))
 }
 
+/// Predicts that crash from the manifests alone.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let Misspelling { written, meant } = find_misspelling(facts)?;
     let why = format!(
@@ -52,7 +54,10 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let Misspelling { written, meant } = find_misspelling(facts)?;
     let settings = facts.redis.server.config.settings(written);
-    Some(settings.iter().map(|setting| Edit::replace(&setting.place, "", written, meant)).collect())
+    let edits = settings
+        .iter()
+        .map(|setting| Edit::replace(&setting.place, /* after */ "", written, meant));
+    Some(edits.collect())
 }
 
 fn find_misspelling<'a>(facts: &ManifestFacts<'a>) -> Option<Misspelling<'a>> {

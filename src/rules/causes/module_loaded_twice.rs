@@ -1,4 +1,4 @@
-//! The configuration loads a module that the image's entry point loads too.
+//! Rule: the configuration loads a module that the image's entry point loads too.
 
 use crate::{
     manifest::{Container, json::text},
@@ -24,6 +24,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a crash in a test run, if Redis aborted at a module that it could open.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash =
         super::container_does_not_start::explain_logged_crash(context, Logged::ModuleAborts)?;
@@ -34,6 +35,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     Some(crash.at(prediction.place))
 }
 
+/// Predicts that crash from the manifests alone.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     Vec::from_iter(explain_duplicate_module(facts))
 }

@@ -1,4 +1,4 @@
-//! No replica is promoted when the master fails: there are no Sentinels, or the Redis Cluster
+//! Rule: no replica is promoted when the master fails: there are no Sentinels, or the Redis Cluster
 //! cannot elect one.
 
 use crate::{
@@ -25,6 +25,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a test run in which the master was kept down and no replica took over.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let fault = context.fault()?;
     if !context.is_not_promoted() {
@@ -45,34 +46,38 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 /// Explains why a Redis Cluster promoted no replica after this fault.
 fn explain_cluster(context: &SymptomContext<'_>, fault: &InjectedFault) -> Option<Explanation> {
-    let before = &context.observation.before.view;
+    let view_before = &context.observation.before.view;
     let replication_id = &context.member()?.redis()?.replication_id;
     let survived = |member: &Member| !fault.pods.contains(&member.pod);
-    let replicas_field = context.facts.workload_field(context.server(), "/spec/replicas");
+    let replicas_place = context.facts.workload_field(context.server(), "/spec/replicas");
 
-    let mut shard = before.redis().filter(|(_, redis)| redis.replication_id == *replication_id);
-    if !shard.any(|(member, _)| survived(member)) {
+    // The failed master and its replicas share a replication id.
+    let mut shard_members =
+        view_before.redis().filter(|(_, redis)| redis.replication_id == *replication_id);
+    if !shard_members.any(|(member, _)| survived(member)) {
         let why = "the master's shard has no replica left";
         let fix = "Give each master a replica on another node.";
-        return Some(context.explain(why).fix(fix).at(replicas_field));
+        return Some(context.explain(why).fix(fix).at(replicas_place));
     }
 
     let remaining_masters = context.view().masters().filter(|(member, _)| survived(member)).count();
-    let has_majority = remaining_masters * 2 > before.masters().count();
+    let has_majority = remaining_masters * 2 > view_before.masters().count();
     if !has_majority {
         let why = "the remaining masters are no majority of the cluster";
         let fix = "Spread at least three masters over different nodes.";
-        return Some(context.explain(why).fix(fix).at(replicas_field));
+        return Some(context.explain(why).fix(fix).at(replicas_place));
     }
 
     let place = context.setting("cluster-replica-no-failover")?;
-    if !context.server().config.is_on("cluster-replica-no-failover", false) {
+    if !context.server().config.is_on("cluster-replica-no-failover", /* default */ false) {
         return None;
     }
     let why = "cluster-replica-no-failover is on";
     Some(context.explain(why).at(place).fix("Remove `cluster-replica-no-failover`."))
 }
 
+/// Predicts from the manifests alone that a replica is never promoted. It is only a hint unless the
+/// data is known to be needed.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let replicaof_line = ManifestFacts::setting(&facts.redis.server, "replicaof")?;
     if !facts.has_no_sentinel_anywhere() {

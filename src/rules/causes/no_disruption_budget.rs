@@ -1,4 +1,4 @@
-//! No PodDisruptionBudget protects a replicated Redis.
+//! Rule: no PodDisruptionBudget protects a replicated Redis.
 
 use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
 
@@ -16,16 +16,18 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Reports the missing budget in the manifests. It is only a hint unless the data is known to be
+/// needed.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let has_budget = !facts.redis.budgets.is_empty();
     if !facts.is_replicated() || has_budget || facts.is_cluster_without_replicas() {
         return None;
     }
 
-    let is_spread = facts
+    let has_required_anti_affinity = facts
         .field_value("affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution")
         .is_some();
-    let drains = if is_spread { "drains of several nodes" } else { "a drain" };
+    let drains = if has_required_anti_affinity { "drains of several nodes" } else { "a drain" };
     let why = format!("{drains} may evict all pods at once: no PodDisruptionBudget selects them");
     Some(facts.warn(why).hint_if(!facts.usage.needs_data()))
 }

@@ -1,4 +1,4 @@
-//! The Service that a StatefulSet names in `serviceName` does not exist.
+//! Rule: the Service that a StatefulSet names in `serviceName` does not exist.
 
 use crate::{
     manifest::FactSource,
@@ -19,6 +19,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Reports the missing Service for a replicated Redis. The finding says that it assumes that no
+/// other manifests define the Service.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = facts.object()?;
     if workload.kind() != "StatefulSet" || !facts.is_replicated() {

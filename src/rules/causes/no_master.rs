@@ -1,4 +1,4 @@
-//! Every Redis is a replica, so none accepts writes.
+//! Rule: every Redis is a replica, so none accepts writes.
 
 use crate::{
     manifest::{Edit, Place},
@@ -17,6 +17,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a test run that found no master, if every Redis answers as a replica.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     context.problem_of(&[ProblemKind::NoMaster])?;
     let view = context.view();
@@ -26,6 +27,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
+    // A replica is displayed as a clause, such as `redis-0 follows 10.0.0.1`.
     let why = format!("no Redis is master: all are replicas, and {first_replica}");
     Some(context.explain(why).at(context.replicaof()).with_roles(view))
 }
@@ -42,19 +44,21 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let mut edits = Vec::new();
     for (line, place) in &lines {
         let Some(variable) = master_variable(line) else { continue };
+        // A line within a script has no column, unlike a YAML value.
         let is_script_line = place.column == 0;
         if !is_script_line || !is_set_from_sentinel(&lines, variable) {
             continue;
         }
 
-        // Wrap the line in a `case`: it becomes the `esac`, and the rest is inserted above it.
-        let case = vec![
+        // Wrap the line in a shell `case`: replace it with `esac`, and insert the rest of the
+        // statement above that.
+        let case_lines = vec![
             format!("case ${variable} in"),
             "  \"$(hostname -i)\"|\"$(hostname)\".*) ;; # This pod is still the master.".to_owned(),
             format!("  *) {line} ;;"),
         ];
-        edits.push(Edit::replace(place, "", line, "esac"));
-        edits.push(Edit::Insert { place: place.clone(), lines: case });
+        edits.push(Edit::replace(place, /* after */ "", line, "esac"));
+        edits.push(Edit::Insert { place: place.clone(), lines: case_lines });
     }
     Some(edits)
 }

@@ -1,4 +1,7 @@
-//! The Sentinels find no replica to promote.
+//! Rule: the Sentinels find no replica to promote.
+//!
+//! A *view* is the state of all servers at one moment of a test run. Its *monitors* are the reports
+//! of each Sentinel on each master that it watches.
 
 use crate::{
     manifest::Edit,
@@ -24,6 +27,8 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a test run in which no replica took over from the failed master, if the Sentinels had
+/// no suitable one.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let view = context.view();
     let has_sentinel_report = view.monitors().next().is_some();
@@ -42,7 +47,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
             .at(place)
             .fix("Set `replica-priority` above 0.")
     } else if view.monitors().any(|(_, monitor)| view.names_a_replica(monitor)) {
-        // They chose a Redis that has not stayed master, so the cause is not a lack of replicas.
+        // The Sentinels did choose a Redis, but it has not stayed master. So the cause is not a
+        // lack of replicas.
         return None;
     } else if view.monitors().all(|(_, monitor)| monitor.reachable_replicas.is_empty()) {
         context.explain("the Sentinels reach no replica").at(context.setting("replica-announce-ip"))
@@ -54,6 +60,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     Some(explanation.quote(log_line).with_roles(view))
 }
 
+/// Predicts from the manifests alone that the Sentinels promote no replica.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.is_watched() || facts.known_setting("replica-priority", "100")? != "0" {
         return None;
@@ -62,6 +69,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     Some(facts.warn_at_setting("replica-priority", why))
 }
 
+/// Sets the priority back to the default of Redis.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     facts.configure("replica-priority", "100")
 }

@@ -1,4 +1,4 @@
-//! The running Redis is not persistent, so the restart that applies a change loses its data.
+//! Rule: the running Redis is not persistent, so the restart that applies a change loses its data.
 
 use crate::{
     rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
@@ -18,20 +18,23 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains writes that were lost when a test run rolled out the change, if the old Redis had no
+/// lasting volume or wrote no files.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let is_upgrade = context.observation.upgrade.is_some();
     if !is_upgrade || !matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
         return None;
     }
 
-    let old = &context.restarted_shard()?.persistence;
-    if old.source.is_none() {
+    let old_persistence = &context.restarted_shard()?.persistence;
+    let has_lasting_volume = old_persistence.source.is_some();
+    if !has_lasting_volume {
         return Some(context.explain(format!(
             "the running Redis has no claim under {}, and the rollout replaces its pod",
-            old.directory
+            old_persistence.directory
         )));
     }
-    if old.append_only || old.snapshots {
+    if old_persistence.append_only || old_persistence.snapshots {
         return None;
     }
 

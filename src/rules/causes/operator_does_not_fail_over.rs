@@ -1,4 +1,4 @@
-//! An operator promotes no replica when the master fails.
+//! Rule: a Kubernetes operator that manages Redis promotes no replica when the master fails.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},
@@ -16,13 +16,15 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains a test run in which no replica took over, if an operator runs a Redis without Sentinels
+/// or cluster mode.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let resource = context.observation.operator.as_ref()?;
+    let custom_resource = context.observation.operator.as_ref()?;
     // In plain replication, only the operator can promote a replica.
     if !context.is_not_promoted() || context.observation.topology != RedisTopology::Replicated {
         return None;
     }
 
-    let why = format!("the operator of {resource} did not replace the master");
+    let why = format!("the operator of {custom_resource} did not replace the master");
     Some(context.explain(why).with_roles(context.view()))
 }

@@ -1,4 +1,6 @@
-//! An operator's Service does not follow the master.
+//! Rule: the Service of a Kubernetes operator does not follow the Redis master.
+//!
+//! A *view* is the state of all servers at one moment of a test run.
 
 use crate::{
     rules::{CauseRule, context::SymptomContext, explanation::Explanation},
@@ -16,12 +18,15 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+/// Explains clients that fail in a test run, if the operator's Service for the master selects a
+/// replica or no master.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let observation = context.observation;
-    let resource = observation.operator.as_ref()?;
+    let custom_resource = observation.operator.as_ref()?;
     let problem = context.problem_of(&[ProblemKind::ClientsFail])?;
 
-    // If clients did not follow a failover, use the roles at the end of that failover.
+    // A fault has `stranded` clients if a replica took over and they did not switch to it. In that
+    // case, use the roles at the end of that failover.
     let fault = observation.faults.iter().find(|fault| fault.stranded.as_ref() == Some(problem));
     let view = match fault.and_then(|fault| fault.election.as_ref()) {
         Some(election) => &election.view,
@@ -30,7 +35,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let mislabelled = view.misselected()?;
 
     let why = format!(
-        "the operator of {resource} leaves a stale master label: {} {}",
+        "the operator of {custom_resource} leaves a stale master label: {} {}",
         observation.route,
         mislabelled.describe_misselection()
     );
