@@ -3,6 +3,10 @@
 //!
 //! An administrator who applies the manifests in order never sees such a failure. The run records
 //! it as an [`EarlyStart`] and goes on to test the deployment.
+//!
+//! A run tests one deployment, and records what it sees in its observation. `observation.before` is
+//! the state of the deployment before any fault. A view is the result of one poll, and its members
+//! are the Redis and Sentinel containers of the pods.
 
 use super::{SurvivalRun, logs};
 use crate::{
@@ -39,10 +43,12 @@ impl SurvivalRun {
     /// the deployment. Returns this run if the order cannot be the cause. If there is a `limit`,
     /// the pods must be ready within it.
     pub(crate) async fn start_in_order(self, limit: Option<Duration>) -> Result<Self> {
-        let shared = Arc::clone(&self.plan.interventions);
-        let mut interventions = shared.lock().await;
+        // All scenarios that share the deployment record their restarts in `interventions`.
+        let shared_interventions = Arc::clone(&self.plan.interventions);
+        let mut interventions = shared_interventions.lock().await;
         for (phase, workload) in self.failed_followers() {
-            if interventions.restarted.iter().any(|start| start.workload == workload.to_string()) {
+            let workload_name = workload.to_string();
+            if interventions.restarted.iter().any(|earlier| earlier.workload == workload_name) {
                 continue;
             }
             if !self.await_phases_before(phase, limit).await? {
@@ -57,8 +63,8 @@ impl SurvivalRun {
         let mut restarted = interventions.restarted.clone();
         drop(interventions);
         let servers = &self.deployment.servers;
-        restarted.retain(|start| {
-            servers.iter().any(|server| server.role.id.workload.to_string() == start.workload)
+        restarted.retain(|early_start| {
+            servers.iter().any(|server| server.role.id.workload.to_string() == early_start.workload)
         });
         if restarted.is_empty() {
             return Ok(self);
@@ -66,16 +72,16 @@ impl SurvivalRun {
 
         let target = Arc::clone(&self.deployment.target);
         let client = Arc::clone(&self.deployment.client);
-        let mut run = Box::pin(Self::start(self.plan.clone(), target, client, limit)).await?;
+        let mut new_run = Box::pin(Self::start(self.plan.clone(), target, client, limit)).await?;
 
-        // The order was the cause only where the restart has helped.
-        let observation = run.observation.get_mut();
-        for start in restarted {
-            if !fails_to_start(&start.workload, &observation.before.problems) {
-                observation.early_starts.push(start);
+        // The start order was the cause only for the workloads that work after their restart.
+        let observation = new_run.observation.get_mut();
+        for early_start in restarted {
+            if !fails_to_start(&early_start.workload, &observation.before.problems) {
+                observation.early_starts.push(early_start);
             }
         }
-        Ok(run)
+        Ok(new_run)
     }
 
     /// Returns the record of a workload that failed because it started before Redis was up.
@@ -118,6 +124,8 @@ impl SurvivalRun {
         failed
     }
 
+    /// Returns the phase in which a workload should start. Replicas get a phase of their own only
+    /// if some other server is a master.
     fn start_phase(&self, workload: &str) -> StartPhase {
         let redis_servers = self.deployment.servers.iter().filter(|server| !server.is_sentinel);
         let in_workload: Vec<_> = redis_servers
@@ -171,14 +179,15 @@ impl SurvivalRun {
         phase: StartPhase,
         limit: Option<Duration>,
     ) -> Result<bool> {
-        let is_earlier = |problem: &HealthProblem| {
+        let is_in_earlier_phase = |problem: &HealthProblem| {
             problem.kind.is_pod_problem() && self.start_phase(&problem.workload) < phase
         };
         let mut progress = WaitProgress::at_start(&self.timeouts).within(limit);
-        let earlier = self.settle(&mut progress, 0, is_earlier).await?;
+        let steady_ms = 0;
+        let settled = self.settle(&mut progress, steady_ms, is_in_earlier_phase).await?;
 
-        let has_master = earlier.view.masters().any(|(master, _)| master.ready);
-        let is_late = limit.is_some() && !earlier.problems.is_empty();
+        let has_master = settled.view.masters().any(|(master, _)| master.ready);
+        let is_late = limit.is_some() && !settled.problems.is_empty();
         if !has_master || is_late {
             return Ok(false);
         }
@@ -187,8 +196,8 @@ impl SurvivalRun {
         Ok(true)
     }
 
-    /// Waits until no name server can still cache that the name of a running pod does not exist. A
-    /// lookup cannot prove this, because it asks only one of the name servers.
+    /// Waits until every name server has forgotten any cached answer that a running pod's name does
+    /// not exist. A lookup cannot prove this, because it asks only one of the name servers.
     pub(super) async fn await_dns(&self) -> Result {
         let until_ms = self.deployment.now_ms() + self.timeouts.dns();
         self.watch(async |view| {
@@ -208,7 +217,8 @@ impl SurvivalRun {
         });
         match crashing {
             Some(member) => {
-                logs::read(self.target(), &self.deployment.container(member), true).await
+                let is_previous_run = true;
+                logs::read(self.target(), &self.deployment.container(member), is_previous_run).await
             }
             None => ContainerLog::default(),
         }
@@ -217,15 +227,15 @@ impl SurvivalRun {
     /// Replaces all pods of a workload, and the claims in which they may have left a wrong config
     /// file.
     async fn recreate_pods_and_claims(&self, workload: &ObjectKey) -> Result {
-        let live = self.target().get(workload).await?.unwrap_or_default();
-        let replicas = live["spec"]["replicas"].as_u64().unwrap_or(1);
+        let live_workload = self.target().get(workload).await?.unwrap_or_default();
+        let replicas = live_workload["spec"]["replicas"].as_u64().unwrap_or(1);
         self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
         self.await_no_pods(workload).await?;
 
         // A PersistentVolume from the manifests would not be bound a second time.
         let has_static_volumes = self.plan.set.of_kind("PersistentVolume").next().is_some();
         if !has_static_volumes {
-            for claim in claims_from_templates(workload, &live, replicas) {
+            for claim in claims_from_templates(workload, &live_workload, replicas) {
                 self.delete_object(&claim).await?;
             }
         }
@@ -244,6 +254,7 @@ impl SurvivalRun {
         self.await_removal(&key.to_string(), exists).await
     }
 
+    /// Waits until all pods of the workload are gone.
     pub(super) async fn await_no_pods(&self, workload: &ObjectKey) -> Result {
         let has_pods = async || {
             let pods = self.target().list("Pod", Some(&workload.namespace)).await?;
@@ -281,9 +292,13 @@ fn fails_to_start(workload: &str, problems: &[HealthProblem]) -> bool {
 }
 
 /// Returns the claims that a StatefulSet creates for its pods from its `volumeClaimTemplates`.
-fn claims_from_templates(workload: &ObjectKey, live: &Value, replicas: u64) -> Vec<ObjectKey> {
+fn claims_from_templates(
+    workload: &ObjectKey,
+    live_workload: &Value,
+    replicas: u64,
+) -> Vec<ObjectKey> {
     let mut claims = Vec::new();
-    for template in json::list(live, "/spec/volumeClaimTemplates") {
+    for template in json::list(live_workload, "/spec/volumeClaimTemplates") {
         let template_name = json::text(template, "/metadata/name");
         for ordinal in 0..replicas {
             claims.push(ObjectKey {

@@ -1,5 +1,11 @@
 //! Shortens a run: skips the waits that cannot change its result, and ends a wait early once the
 //! evidence has decided it.
+//!
+//! A run tests one deployment against one event, which is a disruption such as a deleted pod. The
+//! target is the cluster that it runs on. A target that implements the kubelet itself can shorten
+//! some of the kubelet's waits. A view is the result of one poll of all Redis and Sentinel
+//! containers, and a monitor is what one Sentinel reports about one master. `--real-time` turns the
+//! skipping off.
 
 use super::{SurvivalRun, logs, route::LiveRoute};
 use crate::{
@@ -19,7 +25,8 @@ use std::time::{Duration, Instant};
 const LOGIN_MS: u64 = 4000;
 /// A Sentinel pings each server every second, and announces itself every two.
 const MAX_SILENCE_MS: u64 = 2000;
-/// The roles stay the same at least this long before a deployment with Sentinels has recovered.
+/// A deployment with Sentinels counts as recovered only once its roles have stayed the same for
+/// this long.
 const STEADY_MS: u64 = 6000;
 /// Three ticks of a Sentinel's timer, which runs ten times a second.
 const SENTINEL_TICKS: Duration = Duration::from_millis(300);
@@ -31,27 +38,28 @@ impl SurvivalRun {
             return Skip::default();
         }
 
-        // With a second Redis, even one from a rolling update, readiness takes part in a race.
+        // Probe delays may be skipped only for a lone Redis. With a second Redis, even one from a
+        // rolling update, the moment at which a pod gets ready takes part in a race.
         let workload = self.plan.set.get(&self.plan.redis.server.id.workload);
         let stops_old_pod_first = workload.is_some_and(|object| {
             object.kind() == "StatefulSet" || object.json["spec"]["strategy"]["type"] == "Recreate"
         });
         let pods_may_overlap =
             !stops_old_pod_first && event.traits().replacement == Some(PodReplacement::ByStrategy);
-        let is_alone =
+        let is_only_redis =
             self.view().members.len() == 1 && self.proxies().is_empty() && !pods_may_overlap;
 
         let clients_bypass_services =
             matches!(*self.route.borrow(), Some(LiveRoute::Sentinels | LiveRoute::Cluster));
         Skip {
-            probe_delays: is_alone && event.spec().needs == EventNeeds::Any,
+            probe_delays: is_only_redis && event.spec().needs == EventNeeds::Any,
             back_offs: false,
             repeated_probes: clients_bypass_services && !self.expected.unready_replicas,
         }
     }
 
-    /// Returns when clients could have connected again on a real cluster. `None` unless their
-    /// Service waits for probes that were skipped.
+    /// Returns when clients could have connected again on a real cluster, in milliseconds since the
+    /// run began. Returns `None` unless their Service waits for probes that were skipped.
     pub(super) fn skipped_until_ms(&self) -> Option<u64> {
         let Some(LiveRoute::Service(service)) = &*self.route.borrow() else { return None };
         let service_object = self.plan.set.get(&service.key)?;
@@ -66,8 +74,11 @@ impl SurvivalRun {
         ready_at.duration_since(run_began).as_millis().try_into().ok()
     }
 
-    /// Returns how long the roles must stay the same, at most `steady_ms`. A Sentinel that has just
-    /// heard from every server needs no timeout to learn that none is missing.
+    /// Returns how long the roles must stay the same before the deployment counts as recovered.
+    /// That is at most `steady_ms`.
+    ///
+    /// The time is shorter if each Sentinel has just heard from every server, because it then needs
+    /// no timeout to learn that no server is missing.
     pub(super) fn steady_window(&self, view: &HealthView, steady_ms: u64) -> u64 {
         let has_heard_from_all = view.topology() == RedisTopology::Sentinel
             && view.monitors().all(|(_, monitor)| monitor.longest_silence_ms < MAX_SILENCE_MS);
@@ -99,8 +110,8 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Makes a Sentinel send `INFO` now, by lowering its period for a moment. Does nothing if the
-    /// Sentinel refuses that.
+    /// Makes a Sentinel send `INFO` now, by lowering the period of that command for a moment. Does
+    /// nothing if the Sentinel refuses to change the period.
     async fn trigger_sentinel_info(&self, sentinel: &Member) -> Result {
         let client = &self.deployment.client;
         let endpoint = self.deployment.endpoint(sentinel)?;
@@ -108,12 +119,13 @@ impl SurvivalRun {
             client.command(&endpoint, &["SENTINEL", "DEBUG", "INFO-PERIOD", period]).await
         };
 
-        let lowered = set_period_ms("1").await?;
-        if matches!(lowered.answer, Answer::Refused(_)) {
+        let lowering_reply = set_period_ms("1").await?;
+        if matches!(lowering_reply.answer, Answer::Refused(_)) {
             return Ok(());
         }
         wait::pause(SENTINEL_TICKS).await;
 
+        // This is the default period.
         let restored = set_period_ms("10000").await?;
         if !matches!(restored.answer, Answer::Value(_)) {
             return Err(SurvivalError::Undecided(format!(
@@ -143,7 +155,9 @@ impl SurvivalRun {
                 continue;
             }
 
-            let log = logs::read(self.target(), &self.deployment.container(replica), false).await;
+            let container = self.deployment.container(replica);
+            let is_previous_run = false;
+            let log = logs::read(self.target(), &container, is_previous_run).await;
             if log.ends_with_refused_login() {
                 progress.refused_replicas.insert(replica.pod.clone());
             }

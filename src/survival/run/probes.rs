@@ -1,5 +1,8 @@
 //! Runs the probes of a Redis container as the kubelet would, to learn whether they pass while
 //! Redis is in a certain state, such as loading its data.
+//!
+//! A [`Member`] is a Redis or Sentinel container of a pod. A [`Probe`] is the result for one probe:
+//! whether it passes, and for how long it may fail before the kubelet acts.
 
 use super::SurvivalRun;
 use crate::{
@@ -10,6 +13,12 @@ use crate::{
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Probe as ProbeSpec;
 use std::time::Duration;
+
+// Kubernetes' defaults for the fields of a probe.
+const DEFAULT_PERIOD_SECONDS: u64 = 10;
+const DEFAULT_TIMEOUT_SECONDS: u64 = 1;
+const DEFAULT_INITIAL_DELAY_SECONDS: u64 = 0;
+const DEFAULT_FAILURE_THRESHOLD: u64 = 3;
 
 /// Returns a numeric field of a probe. `default` is Kubernetes' value for a field that is not set.
 pub(super) fn field_or(value: Option<i32>, default: u64) -> u64 {
@@ -45,6 +54,8 @@ impl SurvivalRun {
         try_join_all(attempts).await
     }
 
+    /// Runs one probe once. In the result, `passes` is `None` if it is unknown whether the probe
+    /// passes.
     async fn try_probe(
         &self,
         member: &Member,
@@ -52,8 +63,8 @@ impl SurvivalRun {
         spec: &ProbeSpec,
         is_in_same_state: &impl AsyncFn() -> Result<bool>,
     ) -> Result<Probe> {
-        let period_s = field_or(spec.period_seconds, 10);
-        let timeout_s = field_or(spec.timeout_seconds, 1);
+        let period_s = field_or(spec.period_seconds, DEFAULT_PERIOD_SECONDS);
+        let timeout_s = field_or(spec.timeout_seconds, DEFAULT_TIMEOUT_SECONDS);
         let command: Vec<&str> = match &spec.exec {
             Some(exec) => exec.command.iter().flatten().map(String::as_str).collect(),
             None => Vec::new(),
@@ -71,9 +82,10 @@ impl SurvivalRun {
 
         // A probe without a result may use up its timeout in every round.
         let round_s = if passes.is_some() { period_s } else { period_s.max(timeout_s) };
-        let allows_s =
-            field_or(spec.initial_delay_seconds, 0) + field_or(spec.failure_threshold, 3) * round_s;
-        Ok(Probe { kind: kind.into(), passes, allows_ms: allows_s.saturating_mul(1000) })
+        let initial_delay_s = field_or(spec.initial_delay_seconds, DEFAULT_INITIAL_DELAY_SECONDS);
+        let failure_threshold = field_or(spec.failure_threshold, DEFAULT_FAILURE_THRESHOLD);
+        let tolerated_s = initial_delay_s + failure_threshold * round_s;
+        Ok(Probe { kind: kind.into(), passes, allows_ms: tolerated_s.saturating_mul(1000) })
     }
 
     /// Returns whether the command succeeds. `None` if it times out or the container is gone.
@@ -87,7 +99,7 @@ impl SurvivalRun {
         let execution = self.target().exec(&container, command, b"");
         match wait::at_most(timeout, "a probe", execution).await {
             Some(Ok(output)) => Ok(Some(output.code == 0)),
-            // A probe that waits for Redis and one on a busy machine look alike.
+            // A timeout proves nothing: the probe may wait for Redis, or the machine may be busy.
             Some(Err(TargetError::Missing(_))) | None => Ok(None),
             Some(Err(error)) => Err(error.into()),
         }

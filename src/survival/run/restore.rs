@@ -1,11 +1,15 @@
 //! Tests the restore of a backup, for manifests that have one: replaces the data files of Redis
 //! with a snapshot under the name that the restore uses, and kills Redis.
+//!
+//! A restore is an init container or Job that copies a backup into the data directory. This is the
+//! fault of the event `backup-restored`; the rest of the run checks which writes come back.
 
 use super::{RedisFaultKind, SaveKind, SurvivalRun};
 use crate::survival::{Result, SurvivalError, view::Member};
 
-/// A shell script whose arguments are the data directory, the snapshot, the name that the restore
-/// gives the snapshot, and the two names of the append-only files.
+/// A shell script that deletes the append-only files and renames the snapshot. Its arguments are
+/// the data directory (`$0`), the snapshot (`$1`), the name that the restore gives the snapshot
+/// (`$2`), the folder of append-only files (`$3`), and the append-only file before Redis 7 (`$4`).
 const REPLACE_SCRIPT: &str =
     r#"cd "$0" && mv "$1" .backup && rm -rf "./$3" "./$4" && mv .backup "$2""#;
 
@@ -18,9 +22,9 @@ impl SurvivalRun {
             return Ok(());
         };
         if restore.converts {
+            let restoring_container = &restore.by;
             self.skip(format!(
-                "{} converts its backup, and the test has no backup to give it",
-                restore.by
+                "{restoring_container} converts its backup, and the test has no backup to give it"
             ));
             return Ok(());
         }
@@ -32,7 +36,8 @@ impl SurvivalRun {
         // Writes after the snapshot could not be in any backup.
         self.stop_clients().await?;
         let master = self.master();
-        let snapshot = self.save(&master, SaveKind::Snapshot, false).await?;
+        let overwrites_keys = false;
+        let snapshot = self.save(&master, SaveKind::Snapshot, overwrites_keys).await?;
         if snapshot.is_none_or(|snapshot| !snapshot.succeeded) {
             return Err(SurvivalError::Untested(
                 "Redis cannot save the snapshot that stands in for the backup".into(),

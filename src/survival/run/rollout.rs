@@ -1,4 +1,7 @@
 //! Waits for controllers to replace pods, and explains a rollout that does not finish.
+//!
+//! A [`Member`] is a Redis or Sentinel container of a pod. A view is the result of one poll of all
+//! members, and a member answers if it replied to that poll.
 
 use super::SurvivalRun;
 use crate::{
@@ -20,53 +23,61 @@ pub(in crate::survival) struct StuckRollout {
 }
 
 impl SurvivalRun {
-    /// Waits until the `old` members are gone, and returns `None` if they are. `is_in_rollout`
-    /// selects the old and new members of their workloads.
+    /// Waits until the `old_members` are gone. Returns `None` if they are, and otherwise how the
+    /// rollout is stuck. `is_in_rollout` selects the old and new members of their workloads.
     pub(in crate::survival) async fn await_rollout(
         &self,
-        old: &[Member],
+        old_members: &[Member],
         is_in_rollout: impl Fn(&Member) -> bool,
     ) -> Result<Option<StuckRollout>> {
         let mut progress = self.progress();
 
         self.watch(async |view| {
             progress.record(view);
-            let (remaining, new): (Vec<&Member>, Vec<&Member>) = view
+            let (remaining_old, new_members): (Vec<&Member>, Vec<&Member>) = view
                 .members
                 .iter()
                 .filter(|member| is_in_rollout(member))
-                .partition(|member| old.iter().any(|old| old.uid == member.uid));
-            if remaining.is_empty() {
+                .partition(|member| old_members.iter().any(|old| old.uid == member.uid));
+            if remaining_old.is_empty() {
                 return Ok(Poll::Ready(None));
             }
 
-            let serving = remaining.iter().filter(|member| !member.terminating).count();
-            let all_serve = serving == old.len();
-            let is_stopping_a_pod = serving < remaining.len();
+            let serving_count = remaining_old.iter().filter(|member| !member.terminating).count();
+            let all_old_pods_serve = serving_count == old_members.len();
+            let is_stopping_a_pod = serving_count < remaining_old.len();
+            // The deadline moves on whenever a pod makes progress.
             let until_ms = progress.advanced_ms + self.timeouts.start();
 
-            let mut reason = if all_serve { self.multi_attach_warning(&new).await? } else { None };
+            let mut reason = if all_old_pods_serve {
+                self.multi_attach_warning(&new_members).await?
+            } else {
+                None
+            };
             if reason.is_none() && !is_stopping_a_pod {
-                reason = self.describe_late_member(&new, &progress, view);
+                reason = self.describe_late_member(&new_members, &progress, view);
             }
             if reason.is_none() && view.at_ms > until_ms {
-                reason = Some(format!("{} is not replaced: {view}", remaining[0].pod));
+                reason = Some(format!("{} is not replaced: {view}", remaining_old[0].pod));
             }
             if let Some(reason) = reason {
-                let lacks_node =
-                    new.iter().any(|member| matches!(member.state, MemberState::Unschedulable(_)));
+                let lacks_node = new_members
+                    .iter()
+                    .any(|member| matches!(member.state, MemberState::Unschedulable(_)));
                 return Ok(Poll::Ready(Some(StuckRollout {
                     reason,
-                    all_old_pods_serve: all_serve,
+                    all_old_pods_serve,
                     lacks_node,
                 })));
             }
 
             // Polls slow down while this text stays the same. The counts keep them frequent while
             // an old and a new Redis may both answer.
-            let started = new.iter().filter(|member| !member.ip.is_empty()).count();
-            let awaited =
-                format!("the rollout to replace {} more pods ({started} new)", remaining.len());
+            let started_count = new_members.iter().filter(|member| !member.ip.is_empty()).count();
+            let awaited = format!(
+                "the rollout to replace {} more pods ({started_count} new)",
+                remaining_old.len()
+            );
             Ok(self.awaiting(awaited, until_ms))
         })
         .await
@@ -74,10 +85,12 @@ impl SurvivalRun {
 
     /// Returns Kubernetes' warning that a volume is attached to another node, if there is one and a
     /// new member does not answer.
-    async fn multi_attach_warning(&self, new: &[&Member]) -> Result<Option<String>> {
-        // The warnings are newer than the view, which must already show the pod on its node.
-        let is_unscheduled = new.iter().any(|member| member.state == MemberState::Unscheduled);
-        if is_unscheduled || new.iter().all(|member| member.answers()) {
+    async fn multi_attach_warning(&self, new_members: &[&Member]) -> Result<Option<String>> {
+        // The warnings are read later than the view. So they count only once the view shows the
+        // new pod on its node.
+        let is_unscheduled =
+            new_members.iter().any(|member| member.state == MemberState::Unscheduled);
+        if is_unscheduled || new_members.iter().all(|member| member.answers()) {
             return Ok(None);
         }
 
@@ -89,11 +102,11 @@ impl SurvivalRun {
     /// answer. `None` if there is none.
     fn describe_late_member(
         &self,
-        new: &[&Member],
+        new_members: &[&Member],
         progress: &WaitProgress,
         view: &HealthView,
     ) -> Option<String> {
-        let late = new
+        let late = new_members
             .iter()
             .filter(|member| !member.answers() || !member.ready)
             .find(|member| progress.member_deadline(member, &self.timeouts) < view.at_ms)?;

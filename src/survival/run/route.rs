@@ -1,5 +1,10 @@
 //! Chooses how the run's clients connect to Redis: the same way as the applications in the
 //! manifests. Also checks whether the Services for writers lead to replicas.
+//!
+//! A run tests one deployment against one event, such as a deleted pod, while its clients write. A
+//! shard is one master with its replicas, and the first master is that of the first shard. A view
+//! is the result of one poll, and its members are the Redis and Sentinel containers of the pods. A
+//! login is an [`Endpoint`] that is used for its credentials and TLS settings.
 
 use super::{SurvivalRun, shards::LiveShard};
 use crate::{
@@ -22,8 +27,8 @@ use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-/// The connections that sample one Service. If it leads to the master and one replica, they all
-/// miss the replica once in a million samples.
+/// The number of connections that sample one Service. If the Service leads to the master and one
+/// replica, the chance that all of them miss the replica is one in a million.
 const CONNECTIONS: usize = 20;
 
 /// The way in which the run's clients reach the master.
@@ -51,6 +56,9 @@ impl LiveRoute {
 }
 
 impl SurvivalRun {
+    /// Chooses the route for the run's clients. A cluster has its own routing. Otherwise the order
+    /// of preference is an operator's Service for the master, a proxy, a Service that leads only to
+    /// the master, the Sentinels, and the master's pod.
     pub(super) async fn choose_route(&self, view: &HealthView) -> Result<LiveRoute> {
         let is_healthy = self.observation.borrow().before.problems.is_empty();
         let topology = view.topology();
@@ -59,13 +67,13 @@ impl SurvivalRun {
         }
 
         let has_sentinels = topology == RedisTopology::Sentinel;
-        let without_service =
+        let fallback_route =
             if has_sentinels && is_healthy { LiveRoute::Sentinels } else { LiveRoute::Pods };
-        // A pod with a blocked sidecar is in no Service.
+        // A pod with a sidecar that cannot start never gets ready, so it is in no Service.
         let has_blocked_sidecar =
             view.members.iter().any(|member| member.blocked_sidecar.is_some());
         if self.expected.masters != Some(1) || has_blocked_sidecar {
-            return Ok(without_service);
+            return Ok(fallback_route);
         }
 
         if self.plan.operator_resource().is_some()
@@ -75,21 +83,23 @@ impl SurvivalRun {
         }
 
         self.sample_services(view).await?;
-        let can_run = |proxy: &Proxy| self.plan.missing_image(&proxy.id).is_none();
-        if is_healthy && let Some(proxy) = self.proxies().into_iter().find(can_run) {
+        let has_image = |proxy: &Proxy| self.plan.missing_image(&proxy.id).is_none();
+        if is_healthy && let Some(proxy) = self.proxies().into_iter().find(has_image) {
             self.await_proxy(&proxy).await?;
             return Ok(LiveRoute::Proxy(proxy.services[0].clone()));
         }
 
+        // Prefer the Service that an application of the manifests writes to.
         let mut services = self.services_of_master().await?;
         services.retain(|service| !self.leads_to_other_redis(service));
-        let mut chosen = services.iter().find(|service| self.application_of(service).is_some());
-        if chosen.is_none() && !has_sentinels {
-            chosen = ServicePort::of_clients(&services);
+        let mut chosen_service =
+            services.iter().find(|service| self.application_of(service).is_some());
+        if chosen_service.is_none() && !has_sentinels {
+            chosen_service = ServicePort::of_clients(&services);
         }
-        match chosen {
+        match chosen_service {
             Some(service) => Ok(LiveRoute::Service(service.clone())),
-            None => Ok(without_service),
+            None => Ok(fallback_route),
         }
     }
 
@@ -106,16 +116,17 @@ impl SurvivalRun {
     /// Returns the proxies in front of this deployment that have a Service.
     pub(crate) fn proxies(&self) -> Vec<Proxy> {
         let servers = &self.deployment.servers;
-        let is_in_front = |proxy: &Proxy| {
+        let is_in_front_of_deployment = |proxy: &Proxy| {
             servers.iter().any(|server| proxy.backends.contains(&server.role.id.workload))
         };
 
         let mut proxies = self.plan.roles.proxies(&ObjectIndex::new(&self.plan.set));
-        proxies.retain(|proxy| is_in_front(proxy) && !proxy.services.is_empty());
+        proxies.retain(|proxy| is_in_front_of_deployment(proxy) && !proxy.services.is_empty());
         proxies
     }
 
-    /// Waits for a ready pod of the proxy. If none gets ready, the clients' errors show it.
+    /// Waits for a ready pod of the proxy. A timeout is no error here, because the errors of the
+    /// clients will show that the proxy is not ready.
     async fn await_proxy(&self, proxy: &Proxy) -> Result {
         let workload = &proxy.id.workload;
         let until_ms = self.deployment.now_ms() + self.timeouts.start();
@@ -183,8 +194,8 @@ impl SurvivalRun {
         Ok(services)
     }
 
-    /// Returns the workload of an application whose only address for writing to this deployment is
-    /// the Service.
+    /// Returns the workload of an application that writes to this deployment only through the
+    /// Service.
     fn application_of(&self, service: &ServicePort) -> Option<String> {
         let proxies = self.plan.roles.proxies(&ObjectIndex::new(&self.plan.set));
         let servers = &self.deployment.servers;
@@ -193,7 +204,8 @@ impl SurvivalRun {
             let workload = &client.id.workload;
             let is_server = servers.iter().any(|server| server.role.id.workload == *workload);
             let is_proxy = proxies.iter().any(|proxy| proxy.id.workload == *workload);
-            if client.ends || is_server || is_proxy {
+            let runs_to_completion = client.ends;
+            if runs_to_completion || is_server || is_proxy {
                 continue;
             }
             if self.writes_only_to(service, &client.addresses) {
@@ -203,7 +215,7 @@ impl SurvivalRun {
         None
     }
 
-    /// Whether some of the addresses are for writing to this deployment, and all of those name the
+    /// Whether an application with these addresses writes to this deployment, and only through the
     /// Service.
     fn writes_only_to(&self, service: &ServicePort, addresses: &[Address]) -> bool {
         let for_writing: Vec<&Address> = addresses
@@ -225,7 +237,8 @@ impl SurvivalRun {
             .any(|service| service.key == address.service)
     }
 
-    /// Records whether the Services that are meant for writers lead to replicas.
+    /// Records whether the Services that are meant for writers lead to replicas. Such a Service is
+    /// one that an application writes to, or the only entry to a replicated Redis.
     pub(super) async fn sample_services(&self, view: &HealthView) -> Result {
         let topology = view.topology();
         let after_fault = self.has_faults();
@@ -234,7 +247,9 @@ impl SurvivalRun {
         }
         let Some(master) = view.master(None) else { return Ok(()) };
 
-        let key = format!("{}{NOBODYS}", self.deployment.server(master)?.access.key_prefix());
+        // `NOBODYS` is a key name that no client ever creates.
+        let acl_prefix = self.deployment.server(master)?.access.key_prefix();
+        let absent_key = format!("{acl_prefix}{NOBODYS}");
         let services = self.services_of_master().await?;
         let has_single_entry = topology == RedisTopology::Replicated
             && self.proxies().is_empty()
@@ -249,7 +264,7 @@ impl SurvivalRun {
 
             let login = self.deployment.endpoint(master)?;
             let endpoints = self.endpoints_to_sample(service, &login, view);
-            let read_only = self.count_read_only(&endpoints, &key).await?;
+            let read_only = self.count_read_only(&endpoints, &absent_key).await?;
             self.observation.borrow_mut().services.push(ServiceSample {
                 service: service.key.name.clone(),
                 application,
@@ -289,18 +304,18 @@ impl SurvivalRun {
     }
 
     /// Tries one write at each endpoint, and returns how many were answered with `READONLY`.
-    async fn count_read_only(&self, endpoints: &[Endpoint], key: &str) -> Result<usize> {
+    async fn count_read_only(&self, endpoints: &[Endpoint], absent_key: &str) -> Result<usize> {
         // With `XX`, a master does not create the key.
-        let command = ["SET", key, "", "XX"];
+        let command = ["SET", absent_key, "", "XX"];
 
-        let mut read_only = 0;
+        let mut read_only_count = 0;
         for endpoint in endpoints {
             let reply = self.deployment.client.command_within(endpoint, &command, LIMITS).await?;
             if matches!(reply.answer, Answer::Refused(error) if error.starts_with("READONLY")) {
-                read_only += 1;
+                read_only_count += 1;
             }
         }
-        Ok(read_only)
+        Ok(read_only_count)
     }
 
     /// Returns where the shard's client should connect, or `None` if it should keep its current
@@ -316,7 +331,8 @@ impl SurvivalRun {
             Some(LiveRoute::Pods) => return Ok(Some(login)),
             Some(LiveRoute::Service(service)) => return Ok(Some(via_service(&login, service))),
             Some(LiveRoute::Proxy(service)) => {
-                // Some proxies close the connection at `INFO`, and others answer it themselves.
+                // Some proxies close the connection at `INFO`, and others answer it themselves. The
+                // empty name marks the command as disabled.
                 let mut endpoint = via_service(&login, service);
                 endpoint.renamed.insert("INFO".into(), "".into());
                 return Ok(Some(endpoint));
@@ -339,9 +355,12 @@ impl SurvivalRun {
 
         let addresses: Vec<(String, u16)> =
             seeds.iter().map(|seed| (seed.host.clone(), seed.port)).collect();
+        // The host stays empty, because the client looks the master up at each connection.
         let login = login.at("", login.port);
         Ok(Some(match &shard.monitor {
-            Some(name) if uses_sentinels => login.via_sentinels(name, &seeds[0], addresses),
+            Some(master_name) if uses_sentinels => {
+                login.via_sentinels(master_name, &seeds[0], addresses)
+            }
             _ => login.via_cluster(addresses, &shard.prefix),
         }))
     }

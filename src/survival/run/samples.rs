@@ -1,6 +1,9 @@
 //! Writes sample keys beside the plain strings of the run's clients: one key of each type that
 //! applications commonly use, and one key that expires. After the event, checks that they are still
 //! there.
+//!
+//! The event is the disruption that the run tests, such as a deleted pod. A shard is one master
+//! with its replicas, and each shard gets its own sample keys.
 
 use super::SurvivalRun;
 use crate::survival::{
@@ -10,16 +13,20 @@ use crate::survival::{
 };
 use std::collections::BTreeSet;
 
-/// With more databases, each would get too few of the writes.
+/// The most databases besides 0 that the clients write to. With more, each would get too few of the
+/// writes.
 const MAX_DATABASES: usize = 16;
 
+/// The command that reads the sample key with a time to live.
 const READ_TTL: &str = "TTL KEY";
 
 /// The commands for one sample key. In each, `KEY` stands for the key.
 struct SampleRecipe {
     /// The name of the key, without the shard's prefix.
     name: &'static str,
+    /// The commands that create the key.
     writes: &'static [&'static str],
+    /// The command whose answer shows whether the key is intact.
     read: &'static str,
 }
 
@@ -155,12 +162,15 @@ impl SurvivalRun {
 
     /// Returns the databases other than 0 that applications name and that the run may select.
     pub(super) async fn other_databases(&self, endpoint: &Endpoint) -> Result<Vec<u32>> {
+        // `dial` holds the details of an application's connection, if a test can try it.
         let connections = self.plan.usage.connections.iter();
-        let named: BTreeSet<u32> =
+        let named_databases: BTreeSet<u32> =
             connections.filter_map(|connection| Some(connection.dial.as_ref()?.database)).collect();
 
         let mut databases = Vec::new();
-        for database in named.into_iter().filter(|database| *database > 0).take(MAX_DATABASES) {
+        for database in
+            named_databases.into_iter().filter(|database| *database > 0).take(MAX_DATABASES)
+        {
             let number = database.to_string();
             let reply = self.deployment.client.command(endpoint, &["SELECT", &number]).await?;
             if matches!(reply.answer, Answer::Value(_)) {

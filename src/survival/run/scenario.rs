@@ -2,6 +2,12 @@
 //!
 //! They wait for the deployment, optionally with the scenario's own time limit, and record the
 //! roles of the servers over time.
+//!
+//! A run tests one deployment and records what it sees in its observation, in which `before` and
+//! `after` are the settled states around the faults. A view is the result of one poll, and its
+//! members are the Redis and Sentinel containers of the pods. A shard is one master with its
+//! replicas. A lasting fault, such as a stopped pod, stays until a step heals it. A symptom is
+//! something that went wrong, for which the rules later look for a cause.
 
 use super::{SurvivalPlan, SurvivalRun, group};
 use crate::{
@@ -32,7 +38,7 @@ pub(crate) enum WaitGoal {
     Recovered,
 }
 
-/// Clients that have a master write to it again within this time.
+/// If the clients have a master, their next write reaches it within this time.
 const NEXT_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl SurvivalRun {
@@ -52,7 +58,7 @@ impl SurvivalRun {
         }
         self.expect_pods().await?;
 
-        // The first poll of a server finds its login.
+        // A server's credentials are found out during its first poll.
         if has_new_servers {
             self.poll().await?;
         }
@@ -98,22 +104,26 @@ impl SurvivalRun {
         limit: Option<Duration>,
     ) -> Result<SettledState> {
         let mut progress = self.progress().within(limit);
-        self.settle(&mut progress, 0, |problem| self.blocks_goal(goal, problem)).await
+        let steady_ms = 0;
+        self.settle(&mut progress, steady_ms, |problem| self.blocks_goal(goal, problem)).await
     }
 
     /// Waits before the first fault until all servers agree. Startup problems that are gone by then
     /// do not count.
     pub(crate) async fn await_steady_state(&self) -> Result<SettledState> {
-        let settling = self.await_goal(WaitGoal::Agreed, None).await?;
-        if settling.problems.is_empty() {
-            self.observation.borrow_mut().before = settling.clone();
+        let settled = self.await_goal(WaitGoal::Agreed, None).await?;
+        if settled.problems.is_empty() {
+            self.observation.borrow_mut().before = settled.clone();
         }
-        Ok(settling)
+        Ok(settled)
     }
 
-    /// Completes the observation after the last step of a scenario. A lasting fault is not healed,
-    /// so the run does not wait for a recovery from it.
+    /// Completes the observation after the last step of a scenario. With `reads_back`, it also
+    /// reads the written data back.
+    ///
+    /// A lasting fault is not healed here, so the run does not wait for a recovery from it.
     pub(crate) async fn conclude(&self, reads_back: bool) -> Result {
+        // Under a lasting fault, the data can only be read if a master serves right now.
         if reads_back && self.has_lasting_fault() && self.observation.borrow().after.is_none() {
             let after = self.await_masters(Some(NEXT_WRITE_TIMEOUT)).await?;
             if after.problems.is_empty() {
@@ -156,10 +166,11 @@ impl SurvivalRun {
     /// Returns the number of Sentinel pods that the workloads ask for if `are_sentinels` is set,
     /// and otherwise the number of Redis pods.
     pub(crate) fn expected_pods(&self, are_sentinels: bool) -> usize {
+        // `expected.pods` has one entry for each server, in the same order.
         let servers = self.deployment.servers.iter().zip(&self.expected.pods);
         servers
             .filter(|(server, _)| server.is_sentinel == are_sentinels)
-            .map(|(_, (_, _, pod_count))| pod_count)
+            .map(|(_, (_workload, _container, pod_count))| pod_count)
             .sum()
     }
 
@@ -167,21 +178,22 @@ impl SurvivalRun {
     pub(crate) fn readiness(&self) -> String {
         let ready =
             self.view().redis().filter(|(member, _)| member.ready && !member.terminating).count();
-        format!("{ready} of {} ready", self.expected_pods(false))
+        let are_sentinels = false;
+        format!("{ready} of {} ready", self.expected_pods(are_sentinels))
     }
 
     /// Records how a wait ended, and returns the symptoms for the rules. A server that is down
     /// because of a lasting fault is not a symptom.
-    pub(crate) fn record_problems(&self, mut settling: SettledState) -> Vec<Symptom> {
-        let mut problems = settling.view.problems(&self.expected);
+    pub(crate) fn record_problems(&self, mut settled: SettledState) -> Vec<Symptom> {
+        let mut problems = settled.view.problems(&self.expected);
         let client_problems =
-            settling.problems.iter().filter(|problem| problem.kind == ProblemKind::ClientsFail);
+            settled.problems.iter().filter(|problem| problem.kind == ProblemKind::ClientsFail);
         problems.extend(client_problems.cloned());
 
         let mut symptoms = Vec::new();
         if self.has_lasting_fault() {
             problems.retain(counts_during_lasting_fault);
-            if settling.problems.iter().any(|problem| problem.kind == ProblemKind::NoMaster) {
+            if settled.problems.iter().any(|problem| problem.kind == ProblemKind::NoMaster) {
                 symptoms.extend(self.record_failed_election());
             }
         }
@@ -194,11 +206,11 @@ impl SurvivalRun {
             symptoms.push(Symptom { kind, severity: Error, text: problem.text.clone() });
         }
 
-        settling.problems = problems;
+        settled.problems = problems;
         if self.has_faults() {
-            self.observation.borrow_mut().after = Some(settling);
+            self.observation.borrow_mut().after = Some(settled);
         } else {
-            self.observation.borrow_mut().before = settling;
+            self.observation.borrow_mut().before = settled;
         }
         symptoms
     }
@@ -207,7 +219,7 @@ impl SurvivalRun {
     /// `None` if there was no replica, or if the old master is back.
     pub(crate) fn record_failed_election(&self) -> Option<Symptom> {
         let view = self.view();
-        let last_fault = self.observation.borrow().faults.len().checked_sub(1)?;
+        let last_fault_index = self.observation.borrow().faults.len().checked_sub(1)?;
         let had_replica = self.observation.borrow().before.view.replicas().next().is_some();
         if !had_replica {
             return None;
@@ -221,7 +233,7 @@ impl SurvivalRun {
 
         self.update_fault(|fault| fault.election = Some(Election { promoted: None, view }));
         Some(Symptom {
-            kind: SymptomKind::NotPromoted { fault: last_fault },
+            kind: SymptomKind::NotPromoted { fault: last_fault_index },
             severity: Error,
             text: "no replica was promoted".into(),
         })
@@ -233,14 +245,17 @@ impl SurvivalRun {
             && master.redis().is_some_and(|redis| redis.refuses.is_none())
     }
 
-    /// Returns the time since a poll first saw the master of the first shard in that role.
+    /// Returns the time since a poll first saw the first shard's current master as a master.
     pub(crate) fn time_since_promotion(&self) -> Duration {
         let observation = self.observation.borrow();
         let master = self.master();
-        let is_master =
+        let shows_as_master =
             |view: &&HealthView| view.masters().any(|(member, _)| member.uid == master.uid);
-        let first_view = observation.views.iter().rev().take_while(is_master).last();
-        Duration::from_millis(first_view.map_or(0, |view| self.deployment.now_ms() - view.at_ms))
+        let first_view_as_master =
+            observation.views.iter().rev().take_while(shows_as_master).last();
+        Duration::from_millis(
+            first_view_as_master.map_or(0, |view| self.deployment.now_ms() - view.at_ms),
+        )
     }
 
     /// Whether a Sentinel has been in TILT mode since the first fault. In that mode it takes no
@@ -253,27 +268,28 @@ impl SurvivalRun {
     /// Waits until each shard has a master that is not under a fault, and the clients write to it.
     /// If the time runs out, the result holds the remaining problem.
     pub(crate) async fn await_masters(&self, limit: Option<Duration>) -> Result<SettledState> {
-        let began = self.deployment.now_ms();
-        let limit_ms = WaitProgress::since(&self.view(), began).within(limit).limit_ms;
+        let began_ms = self.deployment.now_ms();
+        let limit_ms = WaitProgress::since(&self.view(), began_ms).within(limit).limit_ms;
 
         self.watch(async |view| {
-            let default_limit_ms = began + self.timeouts.election(view) + self.timeouts.start();
-            let until = limit_ms.unwrap_or(default_limit_ms);
-            let problem = self.master_or_client_problem(view, began);
-            if problem.is_some() && view.at_ms < until {
-                return Ok(self.awaiting("a master that clients write to", until));
+            let default_limit_ms = began_ms + self.timeouts.election(view) + self.timeouts.start();
+            let until_ms = limit_ms.unwrap_or(default_limit_ms);
+            let problem = self.master_or_client_problem(view, began_ms);
+            if problem.is_some() && view.at_ms < until_ms {
+                return Ok(self.awaiting("a master that clients write to", until_ms));
             }
 
             Ok(Poll::Ready(SettledState {
                 view: view.clone(),
                 problems: Vec::from_iter(problem),
-                waited_ms: view.at_ms - began,
+                waited_ms: view.at_ms - began_ms,
             }))
         })
         .await
     }
 
-    /// Returns a problem if a shard has no writable master, or if the clients cannot write.
+    /// Returns a problem if a shard has no writable master, or if a client's latest write since
+    /// `since_ms` was not acknowledged.
     fn master_or_client_problem(&self, view: &HealthView, since_ms: u64) -> Option<HealthProblem> {
         if self.all_masters_serve(&self.masters(view)) {
             return self.client_problem(view, since_ms);
@@ -292,11 +308,11 @@ impl SurvivalRun {
     /// Waits for sidecars that crashed at their start, as many do until Redis is up. Returns when
     /// each of them runs or crash-loops.
     pub(crate) async fn await_sidecars(&self) -> Result {
-        let until = self.deployment.now_ms() + self.timeouts.start();
+        let until_ms = self.deployment.now_ms() + self.timeouts.start();
         self.watch(async |view| {
             let mut members = view.members.iter();
-            if view.at_ms < until && members.any(|member| self.has_starting_sidecar(member)) {
-                return Ok(self.awaiting("a sidecar to start", until));
+            if view.at_ms < until_ms && members.any(|member| self.has_starting_sidecar(member)) {
+                return Ok(self.awaiting("a sidecar to start", until_ms));
             }
             Ok(Poll::Ready(()))
         })
@@ -305,6 +321,7 @@ impl SurvivalRun {
 
     /// Whether the member's pod has a sidecar that is down and may still start.
     fn has_starting_sidecar(&self, member: &Member) -> bool {
+        // A sidecar whose image is not available was left out of the run, and will never start.
         let is_left_out = |name: &String| {
             self.deployment.server(member).is_ok_and(|server| server.left_out.contains(name))
         };
@@ -312,13 +329,17 @@ impl SurvivalRun {
         if !is_blocked && !member.is_unready_after_restart() {
             return false;
         }
-        permanent_obstacle(&self.deployment.pod(member).json, "", RESTARTS).is_none()
+
+        let no_main_container = "";
+        let restart_limit = RESTARTS;
+        let pod = self.deployment.pod(member);
+        permanent_obstacle(&pod.json, no_main_container, restart_limit).is_none()
     }
 
     /// Keeps polling for this long.
-    pub(crate) async fn poll_for(&self, time: Duration) -> Result {
+    pub(crate) async fn poll_for(&self, duration: Duration) -> Result {
         self.during(async {
-            pause(time).await;
+            pause(duration).await;
             Result::Ok(())
         })
         .await
@@ -327,6 +348,7 @@ impl SurvivalRun {
     /// Starts to record roles: the client pod asks each server for its role twenty times a second.
     /// This happens at most once per run, and only for a deployment with Sentinels.
     pub(super) async fn start_observing(&self, view: &HealthView) -> Result {
+        // `observing` is the running recording, and `observed` is the result of a stopped one.
         let was_started = self.observing.borrow().is_some() || self.observed.borrow().is_some();
         if view.topology() != RedisTopology::Sentinel || was_started {
             return Ok(());

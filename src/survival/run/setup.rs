@@ -1,7 +1,8 @@
 //! Finds the set-up workloads of a Redis Cluster, and reads how their attempts have ended.
 //!
 //! A set-up workload is a Job or Compose service that forms the cluster, for example with
-//! `redis-cli --cluster create`.
+//! `redis-cli --cluster create`. In this file, "cluster" always means a Redis Cluster, and the
+//! target is the environment in which the manifests run.
 
 use super::logs;
 use crate::{
@@ -30,6 +31,8 @@ fn forms_cluster(object: &Object) -> bool {
     mentions_cluster_creation(&texts.join(" "))
 }
 
+/// Whether the command itself forms a cluster. A call of a script whose commands are recorded too
+/// does not count, because those commands are checked one by one.
 fn is_setup_command(command: &ScriptCommand) -> bool {
     !command.is_followed && mentions_cluster_creation(&command.words.join(" "))
 }
@@ -111,7 +114,7 @@ pub(super) fn asks_for_masters_only(set: &ManifestSet) -> bool {
 pub(super) struct FailedSetup {
     pub(super) name: String,
     pub(super) log: ContainerLog,
-    /// `None` if it still runs.
+    /// The exit code of the last attempt that ended. `None` if the first attempt still runs.
     pub(super) exit_code: Option<i32>,
 }
 
@@ -119,7 +122,9 @@ pub(super) struct FailedSetup {
 /// attempt.
 #[derive(Debug, Default)]
 pub(super) struct SetupAttempts {
+    /// The number of attempts that have begun.
     pub(super) begun: u64,
+    /// The number of attempts that have ended.
     pub(super) ended: u64,
     /// Whether no further attempt will begin.
     pub(super) is_over: bool,
@@ -141,21 +146,23 @@ impl SetupAttempts {
     /// Reads the attempts from the target. Returns `None` if the workload was not started.
     pub(super) async fn fetch(target: &dyn Target, setup: &Object) -> Result<Option<Self>> {
         let key = setup.key();
-        let Some(live) = target.get(&key).await? else { return Ok(None) };
-        if live["spec"]["replicas"] == 0 || live["spec"]["suspend"] == true {
+        let Some(live_workload) = target.get(&key).await? else { return Ok(None) };
+        if live_workload["spec"]["replicas"] == 0 || live_workload["spec"]["suspend"] == true {
             return Ok(None);
         }
 
         let mut pods = target.list("Pod", Some(&key.namespace)).await?;
         pods.retain(|pod| pod_belongs_to(pod, &key));
         pods.sort_by_key(|pod| json::text(pod, "/metadata/creationTimestamp").to_owned());
-        Ok(Some(Self::count(&live, &pods)))
+        Ok(Some(Self::count(&live_workload, &pods)))
     }
 
-    /// Counts the attempts in the pods of the `live` workload. The oldest pod comes first.
-    fn count(live: &Value, pods: &[Value]) -> Self {
-        let has_job_ended = json::holds(live, "Complete") || json::holds(live, "Failed");
-        let has_pod_ended = matches!(json::text(live, "/status/phase"), "Succeeded" | "Failed");
+    /// Counts the attempts in the pods of `live_workload`. `pods` must begin with the oldest pod.
+    fn count(live_workload: &Value, pods: &[Value]) -> Self {
+        let has_job_ended =
+            json::holds(live_workload, "Complete") || json::holds(live_workload, "Failed");
+        let has_pod_ended =
+            matches!(json::text(live_workload, "/status/phase"), "Succeeded" | "Failed");
         let mut attempts = Self { is_over: has_job_ended || has_pod_ended, ..Self::default() };
 
         for pod in pods {
@@ -164,9 +171,11 @@ impl SetupAttempts {
         attempts
     }
 
+    /// Adds the attempts of the pod's main container, if it has started.
     fn add_pod(&mut self, pod: &Value) {
-        let main = ContainerStatus::all(pod).find(|status| status.kind == ContainerKind::Main);
-        let Some(status) = main else { return };
+        let main_container =
+            ContainerStatus::all(pod).find(|status| status.kind == ContainerKind::Main);
+        let Some(status) = main_container else { return };
         let exit = status.exit().or(status.last_exit);
         let has_started = exit.is_some() || status.is_running();
         if !has_started {
@@ -192,7 +201,9 @@ impl SetupAttempts {
     /// Whether the restart policy leads to another attempt, and the last attempt may have failed
     /// only because it ran too early.
     pub(super) async fn may_still_succeed(&self, target: &dyn Target, setup: &Object) -> bool {
-        if !setup.restart().restarts_after(self.exit_code.unwrap_or(1)) {
+        // An attempt that has not ended yet is treated as if it will fail.
+        let exit_code = self.exit_code.unwrap_or(1);
+        if !setup.restart().restarts_after(exit_code) {
             return false;
         }
         let failure = self.failure(target, setup).await;

@@ -2,6 +2,11 @@
 //!
 //! A shard is one master with its replicas. For each shard, the run records the settings and data
 //! files of the master, the writes before the event, and how many of them are left afterwards.
+//!
+//! The event is the disruption that the run tests, such as a deleted pod. A view is the result of
+//! one poll, and its members are the Redis and Sentinel containers of the pods. A [`Workload`] here
+//! is what a client writes, a [`Place`] is a database with a key pattern, and a [`Ledger`] lists
+//! each write with its outcome. Samples are a few extra keys of other types than strings.
 
 use super::{SurvivalRun, operator, samples::SampleKey, writer::ShardWriter};
 use crate::{
@@ -49,6 +54,7 @@ pub(crate) struct ClientData {
 }
 
 impl ClientData {
+    /// Plain strings, under keys that the run chooses.
     pub(crate) const KEYS: Self = Self { kind: WorkloadKind::Strings, keys: &[] };
     pub(crate) const MIXED: Self = Self { kind: WorkloadKind::Mixed, keys: &[] };
 
@@ -58,9 +64,12 @@ impl ClientData {
         let needs_shard_prefix = shard.is_restricted || self.keys.is_empty();
         let prefix = if needs_shard_prefix { shard.prefix.as_str() } else { "" };
         let keys = if self.keys.is_empty() { &[(0, "")] } else { self.keys };
+        // Each pattern ends with `{}`, which the client replaces with a number.
         let places = keys
             .iter()
-            .map(|(database, start)| Place::new(*database, format!("{prefix}{start}{infix}{{}}")))
+            .map(|(database, key_start)| {
+                Place::new(*database, format!("{prefix}{key_start}{infix}{{}}"))
+            })
             .collect();
         Workload { places, kind: self.kind, ..Workload::default() }
     }
@@ -82,9 +91,11 @@ pub(super) struct LiveShard {
     pub(super) writes_before: Ledger,
     /// The writes made during the event, by the clients that have stopped.
     pub(super) writes_during: Ledger,
-    /// The acknowledgement times of the writes in `during` that the last read-back did not find.
+    /// The acknowledgement times of the writes in `writes_during` that the last read-back did not
+    /// find.
     pub(super) lost_unix_ns: BTreeSet<u64>,
     pub(super) samples: Vec<SampleKey>,
+    /// The clients that write to the shard.
     pub(super) writer: ShardWriter,
 }
 
@@ -100,27 +111,29 @@ impl SurvivalRun {
 
         for (master, redis) in masters {
             let live_shard = self.new_live_shard(view, master, redis)?;
-            let shard = self.describe_shard(master).await?;
+            let record = self.describe_shard(master).await?;
 
             self.timeouts.detection = if live_shard.slot.is_some() {
-                numeric_setting(&shard, "cluster-node-timeout")
+                numeric_setting(&record, "cluster-node-timeout")
                     .unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS)
             } else {
                 self.master_down_after_ms(view)
             };
-            let repl_timeout = numeric_setting(&shard, "repl-timeout");
+            let repl_timeout = numeric_setting(&record, "repl-timeout");
             self.timeouts.replication = repl_timeout.unwrap_or(DEFAULT_REPL_TIMEOUT_SECONDS) * 1000;
 
             self.shards.get_mut().push(live_shard);
-            self.observation.get_mut().shards.push(shard);
+            self.observation.get_mut().shards.push(record);
         }
         Ok(())
     }
 
     /// Whether the master or one of its replicas is a pod of the Redis under test.
     fn is_shard_under_test(&self, view: &HealthView, master: &Member) -> bool {
-        let tested = &self.deployment.servers[0];
-        tested.runs(master) || view.replicas_of(master).any(|(replica, _)| tested.runs(replica))
+        // The Redis under test is always the first server.
+        let tested_server = &self.deployment.servers[0];
+        tested_server.runs(master)
+            || view.replicas_of(master).any(|(replica, _)| tested_server.runs(replica))
     }
 
     /// Returns the shard of this master, with a key prefix that its ACL and its slots allow.
@@ -164,8 +177,8 @@ impl SurvivalRun {
     /// Returns how long Sentinels or an operator take to notice that a master is down, or 0 if
     /// nothing would replace the master.
     fn master_down_after_ms(&self, view: &HealthView) -> u64 {
-        let longest = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max();
-        if let Some(down_after_ms) = longest {
+        let longest_down_after_ms = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max();
+        if let Some(down_after_ms) = longest_down_after_ms {
             return down_after_ms;
         }
 
@@ -197,8 +210,8 @@ impl SurvivalRun {
             Some(value) => value.clone(),
             None => self.declared_setting(master, name).unwrap_or_default(),
         };
-        let pod = self.deployment.pod(master).typed.spec.clone().unwrap_or_default();
-        let mut persistence = PersistenceSetup::from_pod(&pod, &master.container, setting);
+        let pod_spec = self.deployment.pod(master).typed.spec.clone().unwrap_or_default();
+        let mut persistence = PersistenceSetup::from_pod(&pod_spec, &master.container, setting);
         if let Some(claim) = persistence.claim().map(str::to_owned) {
             persistence.host_volume = Box::pin(self.host_volume(master, claim)).await?;
         }
@@ -225,7 +238,8 @@ impl SurvivalRun {
         let reply = self.deployment.client.command(endpoint, &["CONFIG", "GET", "*"]).await?;
         let mut config = replies::pairs(replies::items(&reply));
         for (name, value) in &mut config {
-            if holds(name, CREDENTIALS) && !value.is_empty() {
+            let is_credential = holds(name, CREDENTIALS);
+            if is_credential && !value.is_empty() {
                 self.plan.redactor.secret(value.as_bytes());
                 *value = "set".into();
             }
@@ -274,8 +288,8 @@ impl SurvivalRun {
     }
 
     /// Lists the files in a shard's data directory. Returns `None` if the container has no shell.
-    async fn list_data_files(&self, index: usize, member: &Member) -> Option<Vec<String>> {
-        let directory = self.observation.borrow().shards[index].persistence.directory.clone();
+    async fn list_data_files(&self, shard_index: usize, member: &Member) -> Option<Vec<String>> {
+        let directory = self.observation.borrow().shards[shard_index].persistence.directory.clone();
         let script = r#"cd "$0" || exit; for f in * */*.aof* */*.rdb; do if [ -f "$f" ]; then echo "$f"; fi; done"#;
         let container = self.deployment.container(member);
         let output = self
@@ -314,8 +328,8 @@ impl SurvivalRun {
         masters
     }
 
-    /// Finds the master of one shard. None of `known_pods` counts as the replacement of a pod that
-    /// is gone.
+    /// Finds the current master of one shard. If the pod of its last master is gone, the master is
+    /// a pod that has replaced it. None of the `known_pods` counts as such a replacement.
     fn find_shard_master<'v>(
         &self,
         view: &'v HealthView,
@@ -325,7 +339,9 @@ impl SurvivalRun {
         if shard.slot.is_some() || self.expected.masters == Some(1) {
             return view.master(shard.slot);
         }
-        if self.deployment.monitored.len() > 1
+
+        let has_several_sentinel_masters = self.deployment.monitored.len() > 1;
+        if has_several_sentinel_masters
             && let Some(name) = &shard.monitor
             && let Some(master) = master_named_by_sentinels(view, name)
         {
@@ -346,8 +362,8 @@ impl SurvivalRun {
             .find(|member| !known_pods.contains(&member.pod))
     }
 
-    /// Writes to each master, and waits until its replicas and its append-only file have the
-    /// writes.
+    /// Makes `count` writes to each master, and waits until its replicas and its append-only file
+    /// have them.
     ///
     /// With `like_applications`, some of the writes have other types, a time to live, or another
     /// database that an application names.
@@ -358,24 +374,24 @@ impl SurvivalRun {
         like_applications: bool,
     ) -> Result {
         let masters = self.masters(&self.poll().await?);
-        for (index, master) in masters.into_iter().enumerate() {
-            let master = master.unwrap_or_else(|| self.shards.borrow()[index].master.clone());
+        for (shard_index, master) in masters.into_iter().enumerate() {
+            let master = master.unwrap_or_else(|| self.shards.borrow()[shard_index].master.clone());
             let endpoint = self.deployment.endpoint(&master)?;
 
-            let mut workload = self.workload_with_unused_keys(index, data);
-            let mut samples = 0;
+            let mut workload = self.workload_with_unused_keys(shard_index, data);
+            let mut sample_count = 0;
             if like_applications {
-                samples = self.write_samples(index, &endpoint).await?;
+                sample_count = self.write_samples(shard_index, &endpoint).await?;
                 let first_place = workload.places[0].clone();
                 for db in self.other_databases(&endpoint).await? {
                     workload.places.push(Place { db, ..first_place.clone() });
                 }
             }
 
-            let workload = workload.count(count - samples as u64);
+            let workload = workload.count(count - sample_count as u64);
             let writing = self.deployment.client.write(&endpoint, workload).await?;
-            let ledger = writing.finished().await?;
-            if let Some(outage) = ledger.outage() {
+            let new_writes = writing.finished().await?;
+            if let Some(outage) = new_writes.outage() {
                 let failed = outage.refused + outage.unknown;
                 return Err(SurvivalError::Untested(format!(
                     "{failed} of {count} writes failed before anything was broken: {}",
@@ -384,35 +400,35 @@ impl SurvivalRun {
             }
             self.await_writes_stored(&master, &endpoint).await?;
 
-            let files = self.list_data_files(index, &master).await;
-            let shard = &mut self.observation.borrow_mut().shards[index];
-            shard.acknowledged += samples + ledger.acknowledged();
+            let files = self.list_data_files(shard_index, &master).await;
+            let shard = &mut self.observation.borrow_mut().shards[shard_index];
+            shard.acknowledged += sample_count + new_writes.acknowledged();
             shard.files_before = files;
-            self.shards.borrow_mut()[index].writes_before.extend(ledger);
+            self.shards.borrow_mut()[shard_index].writes_before.extend(new_writes);
         }
         Ok(())
     }
 
     /// Returns a workload that leaves the keys of earlier writes alone. Writes to the same keys
     /// would hide the loss of the earlier ones.
-    fn workload_with_unused_keys(&self, index: usize, data: ClientData) -> Workload {
-        let earlier_writes = self.observation.borrow().shards[index].acknowledged;
+    fn workload_with_unused_keys(&self, shard_index: usize, data: ClientData) -> Workload {
+        let earlier_write_count = self.observation.borrow().shards[shard_index].acknowledged;
         let shards = self.shards.borrow();
-        let shard = &shards[index];
+        let shard = &shards[shard_index];
 
         let mut workload = data.workload(shard, "");
         let is_used = |place: &Place| {
             shard.writes_before.writes.iter().any(|write| place.matches_key(&write.key))
         };
-        if earlier_writes > 0 && workload.places.iter().any(is_used) {
-            workload = data.workload(shard, &format!("{earlier_writes}+"));
+        if earlier_write_count > 0 && workload.places.iter().any(is_used) {
+            workload = data.workload(shard, &format!("{earlier_write_count}+"));
         }
         Workload { limits: Limits::PATIENT, ..workload }
     }
 
     /// Waits until the master has passed its writes on to its append-only file and its replicas.
     async fn await_writes_stored(&self, master: &Member, endpoint: &Endpoint) -> Result {
-        let until = self.deployment.now_ms() + 2 * self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + 2 * self.timeouts.slack;
         // The replication offset of the master at the first poll that shows the master.
         let mut written_offset = None;
 
@@ -430,13 +446,13 @@ impl SurvivalRun {
                 }
             }
 
-            if view.at_ms >= until {
+            if view.at_ms >= until_ms {
                 return Err(SurvivalError::Undecided(format!(
                     "{} did not pass the writes on to its disk and replicas: {view}",
                     master.pod
                 )));
             }
-            Ok(self.awaiting("the writes to reach the replicas and the append-only file", until))
+            Ok(self.awaiting("the writes to reach the replicas and the append-only file", until_ms))
         })
         .await
     }
@@ -455,6 +471,7 @@ impl SurvivalRun {
         }
 
         // If the ledger has workloads, a comparison scans all keys for writes that no client made.
+        // That scan is left out if the run has filled Redis with keys.
         if self.filled_keys() > 0 {
             ledger.workloads.clear();
         }
@@ -468,14 +485,14 @@ impl SurvivalRun {
     /// that filled Redis.
     pub(super) async fn read_back_earlier_writes(
         &self,
-        index: usize,
+        shard_index: usize,
         master: &Member,
     ) -> Result<(ReadBack, Comparison)> {
-        let ledger = self.shards.borrow()[index].writes_before.clone();
+        let ledger = self.shards.borrow()[shard_index].writes_before.clone();
         let comparison = self.compare_on(master, ledger).await?;
 
-        let missing_samples = self.missing_samples(index, master).await?;
-        let sample_count = self.shards.borrow()[index].samples.len();
+        let missing_samples = self.missing_samples(shard_index, master).await?;
+        let sample_count = self.shards.borrow()[shard_index].samples.len();
         let mut total = Comparison {
             acknowledged: sample_count,
             kept: sample_count - missing_samples.len(),
@@ -492,7 +509,7 @@ impl SurvivalRun {
             ReadBack { pod: master.pod.clone(), lost: total.lost + total.changed, summary };
 
         // Only the first shard is ever filled.
-        if index == 0 {
+        if shard_index == 0 {
             self.add_lost_fill_keys(master, &mut read_back).await?;
         }
         Ok((read_back, comparison))
@@ -520,15 +537,15 @@ impl SurvivalRun {
     /// writes before the event and of the writes during it.
     async fn read_shard(
         &self,
-        index: usize,
+        shard_index: usize,
         master: &Member,
-        during: &Ledger,
+        writes_during: &Ledger,
     ) -> Result<(Comparison, Comparison)> {
-        let (read_back, earlier) = self.read_back_earlier_writes(index, master).await?;
-        let in_flight = self.compare_on(master, during.clone()).await?;
-        let files = self.list_data_files(index, master).await;
+        let (read_back, earlier) = self.read_back_earlier_writes(shard_index, master).await?;
+        let in_flight = self.compare_on(master, writes_during.clone()).await?;
+        let files = self.list_data_files(shard_index, master).await;
 
-        let shard = &mut self.observation.borrow_mut().shards[index];
+        let shard = &mut self.observation.borrow_mut().shards[shard_index];
         shard.read_back = Some(read_back);
         shard.files_after = files;
         Ok((earlier, in_flight))
@@ -541,6 +558,7 @@ impl SurvivalRun {
             return Ok(false);
         }
         let Some(info) = self.info(master).await? else { return Ok(true) };
+        // A new process has a new run id.
         Ok(master.run_id.as_ref().is_some_and(|run_id| !info.has_value("run_id", run_id)))
     }
 
@@ -557,15 +575,15 @@ impl SurvivalRun {
 
         let mut all_earlier = Comparison::default();
         let mut all_in_flight = Comparison::default();
-        for (index, master) in self.masters(&self.view()).into_iter().enumerate() {
-            let during = self.shards.borrow()[index].writes_during.clone();
-            self.observation.borrow_mut().shards[index].read_back = None;
+        for (shard_index, master) in self.masters(&self.view()).into_iter().enumerate() {
+            let writes_during = self.shards.borrow()[shard_index].writes_during.clone();
+            self.observation.borrow_mut().shards[shard_index].read_back = None;
 
             let mut missed_unix_ns = Vec::new();
             if let Some(master) = master
                 && !is_cluster_down(&master)
             {
-                match self.read_shard(index, &master, &during).await {
+                match self.read_shard(shard_index, &master, &writes_during).await {
                     Ok((earlier, in_flight)) => {
                         all_in_flight.add(&in_flight);
                         all_earlier.add(&earlier);
@@ -578,10 +596,11 @@ impl SurvivalRun {
                 }
             }
 
-            self.shards.borrow_mut()[index].lost_unix_ns = missed_unix_ns.into_iter().collect();
+            self.shards.borrow_mut()[shard_index].lost_unix_ns =
+                missed_unix_ns.into_iter().collect();
             if let Some(capacity) = &mut self.observation.borrow_mut().capacity {
                 capacity.loading_replies +=
-                    during.writes.iter().filter(|write| got_loading_error(write)).count();
+                    writes_during.writes.iter().filter(|write| got_loading_error(write)).count();
             }
         }
 

@@ -4,6 +4,12 @@
 //! Kubernetes would replace the pod at once, so the run first raises a [`RestartBarrier`] that
 //! prevents that. A Compose container is simply stopped. This file also reports where Docker may
 //! behave differently from the run once containers were stopped.
+//!
+//! A [`Member`] is a Redis or Sentinel container of a pod, and the victims are the members that a
+//! fault hits. The target is the cluster that runs the pods, and a Compose service runs there as a
+//! pod too. An [`Order`] tells the target what to do with a container once it has exited. An
+//! [`Assumption`] is a difference between the run and production. With [`VerdictEffect::Helps`] a
+//! pass may depend on it, and with [`VerdictEffect::Hinders`] it can explain a failure.
 
 use super::{
     SurvivalRun,
@@ -37,17 +43,17 @@ enum StopMode {
 impl SurvivalRun {
     /// Stops the pods of the victims, which belong to one workload. They crash if the target can
     /// freeze them, and otherwise end gracefully.
-    pub(super) async fn stop(&self, victims: &[Member], first: &Member) -> Result {
+    pub(super) async fn stop(&self, victims: &[Member], first_victim: &Member) -> Result {
         if self.stop_compose_containers(victims, "is stopped", StopMode::Kill).await? {
             return Ok(());
         }
 
-        let barrier = self.raise_barrier(first).await?;
+        let barrier = self.raise_barrier(first_victim).await?;
         let stays_frozen = matches!(barrier, RestartBarrier::Frozen);
-        if stays_frozen && has_liveness_probe(&self.deployment.pod(first).json) {
+        if stays_frozen && has_liveness_probe(&self.deployment.pod(first_victim).json) {
             return Err(SurvivalError::Untested(format!(
                 "{} cannot be kept away: its liveness probe would restart it",
-                first.pod
+                first_victim.pod
             )));
         }
 
@@ -78,12 +84,13 @@ impl SurvivalRun {
         self.keep_away(&members, barrier, Deletion::ByForce).await
     }
 
-    /// Ends Compose containers and keeps them stopped. Returns `false` and does nothing for other
-    /// pods, and on a Kubernetes cluster.
+    /// Ends Compose containers and keeps them stopped. `fault_description` names the fault in
+    /// reports, such as `is stopped`. Returns `false` and does nothing for other pods, and on a
+    /// Kubernetes cluster.
     async fn stop_compose_containers(
         &self,
         victims: &[Member],
-        verb: &str,
+        fault_description: &str,
         mode: StopMode,
     ) -> Result<bool> {
         for victim in victims {
@@ -97,16 +104,16 @@ impl SurvivalRun {
             }
         }
 
-        self.begin_fault(&self.members_in_pods_of(victims), verb);
+        self.begin_fault(&self.members_in_pods_of(victims), fault_description);
         for victim in victims {
             let container = self.deployment.container(victim);
-            let grace = match mode {
+            let grace_period = match mode {
                 StopMode::Kill => None,
                 StopMode::Terminate => Some(fault::grace_period(&self.deployment.pod(victim).json)),
             };
             self.hold_container(&container);
             let has_outlived_grace =
-                self.during(fault::stop_container(self.target(), &container, grace)).await?;
+                self.during(fault::stop_container(self.target(), &container, grace_period)).await?;
             self.update_fault(|fault| fault.outlived_grace |= has_outlived_grace);
         }
         Ok(true)
@@ -119,7 +126,7 @@ impl SurvivalRun {
         kind: RedisFaultKind,
         victims: &[Member],
     ) -> Result<bool> {
-        let (verb, mode) = match kind {
+        let (fault_description, mode) = match kind {
             RedisFaultKind::Kill => ("is killed", StopMode::Kill),
             RedisFaultKind::Terminate => ("is terminated", StopMode::Terminate),
             _ => return Ok(false),
@@ -127,7 +134,7 @@ impl SurvivalRun {
         if !self.can_fail_over() || !victims.iter().all(|victim| self.stays_stopped(victim, mode)) {
             return Ok(false);
         }
-        self.stop_compose_containers(victims, verb, mode).await
+        self.stop_compose_containers(victims, fault_description, mode).await
     }
 
     /// Whether the member is a Compose container that its restart policy would not start again.
@@ -138,11 +145,11 @@ impl SurvivalRun {
         };
         self.compose_service_of(member)
             .and_then(Object::compose_lifecycle)
-            .is_some_and(|life| !life.restart.restarts_after(exit_code))
+            .is_some_and(|lifecycle| !lifecycle.restart.restarts_after(exit_code))
     }
 
-    /// Has the Compose containers among the members started again: an event that ends a container
-    /// is followed by `docker compose up`.
+    /// Tells the target to start the Compose containers among the members again once they exit.
+    /// This models the `docker compose up` that follows an event that ends a container.
     pub(super) async fn order_restarts(&self, members: &[Member]) -> Result {
         for member in members.iter().filter(|member| self.compose_service_of(member).is_some()) {
             fault::order_restart(self.target(), &self.deployment.container(member)).await?;
@@ -196,6 +203,7 @@ impl SurvivalRun {
         for member in members.iter().filter(|member| self.compose_service_of(member).is_some()) {
             let container = self.deployment.container(member);
             let result = self.target().order(&container, Order::Remove).await;
+            // A target that follows this order gives the next pod the same address.
             self.tracker.borrow_mut().kept_addresses = Some(result.is_ok());
             match result {
                 Ok(()) | Err(TargetError::Unsupported(_)) => {}
@@ -223,9 +231,9 @@ impl SurvivalRun {
     /// Returns the assumption about the addresses of Compose containers after `down` and `up`. On a
     /// Kubernetes cluster all addresses change, whereas Docker may keep them.
     pub(crate) fn down_address_assumption(&self) -> Option<Assumption> {
-        let are_kept = self.tracker.borrow().kept_addresses?;
+        let are_addresses_kept = self.tracker.borrow().kept_addresses?;
         let warning = self.address_change_warning("`down` and `up`");
-        let (effect, subject, text) = if are_kept {
+        let (effect, subject, text) = if are_addresses_kept {
             (VerdictEffect::Helps, "the same addresses", warning?)
         } else {
             (VerdictEffect::Hinders, "new addresses", warning.or_else(|| self.host_address_note())?)
@@ -249,7 +257,9 @@ impl SurvivalRun {
         ))
     }
 
-    /// Says that the run changed a stored address that Docker keeps, because it is the host's.
+    /// Returns a note that the run gave a new address to a Redis on the host's network, whereas
+    /// Docker keeps that address. Returns `None` unless Sentinels or Cluster nodes store such an
+    /// address.
     fn host_address_note(&self) -> Option<String> {
         let service = self.find_service_with_stored_address(Object::is_on_host)?;
         Some(format!(
@@ -258,13 +268,15 @@ impl SurvivalRun {
         ))
     }
 
-    /// Returns the first wanted Compose service of a Redis, if Sentinels or Cluster nodes store its
-    /// address.
+    /// Returns the first Compose service of a Redis for which `is_wanted` holds. Returns `None` if
+    /// the deployment has no Sentinels or Cluster nodes, which would store the address of that
+    /// Redis.
     fn find_service_with_stored_address(&self, is_wanted: fn(&Object) -> bool) -> Option<&Object> {
         let servers = &self.deployment.servers;
-        let stores_addresses = servers
-            .iter()
-            .any(|server| server.is_sentinel || server.role.config.is_on("cluster-enabled", false));
+        let is_on_by_default = false;
+        let stores_addresses = servers.iter().any(|server| {
+            server.is_sentinel || server.role.config.is_on("cluster-enabled", is_on_by_default)
+        });
         if !stores_addresses {
             return None;
         }
@@ -289,9 +301,10 @@ impl SurvivalRun {
 
     /// Whether the settings of this server use `name` for the Docker host.
     fn names_docker_host(&self, server: &roles::Server, name: &str) -> bool {
+        // `wiring.uses` is the name or address of the host that the service's settings contain.
         self.compose_service_of_role(server)
             .and_then(Object::compose_lifecycle)
-            .is_some_and(|life| life.wiring.uses.as_deref() == Some(name))
+            .is_some_and(|lifecycle| lifecycle.wiring.uses.as_deref() == Some(name))
     }
 
     fn compose_service_of(&self, member: &Member) -> Option<&Object> {
@@ -344,8 +357,8 @@ impl SurvivalRun {
         }
     }
 
-    /// Records that a procedure has stopped or started a container. In between, its servers count
-    /// as under the fault `stopped`.
+    /// Records that a procedure, such as a runbook, has stopped or started a container. While the
+    /// container is stopped, its servers count as under the fault `stopped`.
     pub(crate) fn record_stop(&self, container: &ContainerRef, is_stopped: bool) {
         self.lasting_faults.borrow_mut().retain(|(_, fault)| !keeps_stopped(fault, container));
         if is_stopped && self.hold_container(container) {
@@ -382,7 +395,7 @@ impl SurvivalRun {
         let target = self.target();
         let workload = self.workload_of(victim)?;
 
-        // A pod with `nodeName` needs no scheduler.
+        // A pod with `nodeName` needs no scheduler, so nothing could keep it off its node.
         let manifest = self.plan.set.get(workload);
         let is_pinned =
             manifest.is_some_and(|object| object.at("/spec/template/spec/nodeName").is_some());
@@ -397,6 +410,7 @@ impl SurvivalRun {
             return Ok(RestartBarrier::Workload(suspension.map(Box::new)));
         }
 
+        // As a last resort, cordon all nodes, so that the new pod cannot be scheduled.
         match target.capability(Capability::NodeFaults).await {
             Err(TargetError::Unsupported(_)) => return Ok(RestartBarrier::Frozen),
             result => result?,
@@ -446,7 +460,7 @@ fn has_dynamic_address(service: &Object) -> bool {
     if service.is_on_host() {
         return false;
     }
-    service.compose_lifecycle().is_some_and(|life| life.wiring.address.is_none())
+    service.compose_lifecycle().is_some_and(|lifecycle| lifecycle.wiring.address.is_none())
 }
 
 /// Whether the fault keeps this Compose container stopped.

@@ -3,6 +3,10 @@
 //! An action is a scenario step, such as a command or a procedure, whose effect is not known in
 //! advance. The tracker watches the latest action. If the polls show that it has hit Redis, the
 //! action is recorded as a fault.
+//!
+//! A run tests one deployment, and records its faults and polls in its observation. A view is the
+//! result of one poll. A shard is one master with its replicas. A lasting fault, such as a stopped
+//! pod, stays until a step heals it.
 
 use super::{SurvivalRun, WaitGoal};
 use crate::{
@@ -19,7 +23,8 @@ use std::time::{Duration, Instant};
 /// A command such as `CLUSTER FAILOVER` is answered at once, and takes effect within this time.
 const MAX_EFFECT_DELAY: Duration = Duration::from_secs(2);
 
-/// When the deployment recovered, by several measures, since the last fault or healing.
+/// When the deployment recovered since the last fault or healing. Each [`Recovery`] tracks when one
+/// condition became true.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Health {
     /// The deployment meets [`WaitGoal::Ready`].
@@ -36,11 +41,14 @@ pub(crate) struct Health {
 
 /// A step that may or may not hit Redis.
 struct WatchedAction {
+    /// The index of the step in its scenario.
     step: usize,
+    /// The text that names the action in reports if it counts as a fault.
     description: String,
     /// Whether the step may be meant to restart Redis. A restart after any other step is a finding,
-    /// unless a check takes that step as its fault.
+    /// unless a later check treats that step as the fault that it is about.
     may_intend_restart: bool,
+    /// Compares the polls with the last poll before the action.
     watch: EffectWatch,
     /// The index among the faults of the observation, once the action counts as a fault.
     fault_index: Option<usize>,
@@ -65,10 +73,12 @@ impl WatchedAction {
     }
 }
 
+/// The facts that a run collects from its polls and faults, including the action that it watches.
 #[derive(Default)]
 pub(crate) struct Tracker {
     pub(crate) health: Health,
-    /// When the latest injected fault took effect. A scenario takes the value for its record.
+    /// When the latest injected fault took effect. A scenario takes this value out when it records
+    /// the fault.
     pub(crate) injected: Option<Instant>,
     /// The pods that ran on a node when it was stopped. Their unsynced writes stayed in the page
     /// cache.
@@ -79,8 +89,10 @@ pub(crate) struct Tracker {
     /// Whether the containers of a Compose project kept their addresses over `down` and `up`.
     /// `None` if there was no `down`.
     pub(super) kept_addresses: Option<bool>,
-    /// Names a set-up of the Redis Cluster that `up` started again, and that kept running.
+    /// The name of a workload that forms the Redis Cluster, if `docker compose up` started it again
+    /// and it kept running.
     pub(super) unfinished_setup: Option<String>,
+    /// The latest action, as long as it is watched.
     action: Option<WatchedAction>,
 }
 
@@ -92,6 +104,7 @@ impl Tracker {
         self.action = None;
     }
 
+    /// Starts to time the recovery from the healing of a fault, and stops watching any action.
     pub(crate) fn record_healing(&mut self) {
         self.health = Health { healed: Some(Instant::now()), ..Health::default() };
         self.action = None;
@@ -163,9 +176,9 @@ pub(crate) async fn await_effect(run: &SurvivalRun) -> Result {
         return Ok(());
     }
 
-    let until = ended_at.unwrap_or_else(Instant::now) + MAX_EFFECT_DELAY;
+    let deadline = ended_at.unwrap_or_else(Instant::now) + MAX_EFFECT_DELAY;
     run.watch(async |_| {
-        let time_left = until.saturating_duration_since(Instant::now());
+        let time_left = deadline.saturating_duration_since(Instant::now());
         let may_wait = may_intend_restart && !time_left.is_zero();
         if may_wait && !run.tracker.borrow().is_disturbed() {
             return Ok(Poll::Pending("the last step to take effect".into(), time_left));
@@ -174,7 +187,8 @@ pub(crate) async fn await_effect(run: &SurvivalRun) -> Result {
     })
     .await?;
 
-    // A Redis that has shut down only appears silent until it is started again.
+    // A Redis that has shut down shows no restart until it is started again; it only stops
+    // answering. So any disturbance counts.
     if run.tracker.borrow().is_disturbed() {
         count_as_fault(run);
     }
@@ -207,11 +221,11 @@ pub(crate) fn count_as_fault(run: &SurvivalRun) {
 fn push_fault(run: &SurvivalRun, action: &WatchedAction, observation: &mut EventObservation) {
     let EffectWatch { effect, before, .. } = &action.watch;
     let slot = run.shards.borrow()[0].slot;
-    let master = match before.master(slot) {
+    let master_pod = match before.master(slot) {
         Some(master) => master.pod.clone(),
         None => run.master().pod,
     };
-    let pods = if effect.pods.is_empty() { vec![master.clone()] } else { Vec::new() };
+    let victim_pods = if effect.pods.is_empty() { vec![master_pod.clone()] } else { Vec::new() };
 
     let position = observation.views.partition_point(|view| view.at_ms <= before.at_ms);
     observation.views.insert(position, before.clone());
@@ -219,51 +233,52 @@ fn push_fault(run: &SurvivalRun, action: &WatchedAction, observation: &mut Event
     observation.faults.push(InjectedFault {
         at_ms: before.at_ms + 1,
         what: action.description.clone(),
-        pods,
-        master,
+        pods: victim_pods,
+        master: master_pod,
         ..InjectedFault::default()
     });
 }
 
-/// Updates the watched action and the health from `view`, the result of a poll that began at `at`.
+/// Updates the watched action and the recovery times from `view`, the result of a poll that began
+/// at `polled_at`. `previous` is the result of the poll before it.
 pub(super) fn record_poll(
     run: &SurvivalRun,
     previous: &HealthView,
     view: &HealthView,
-    at: Instant,
+    polled_at: Instant,
 ) {
     let problems = view.problems(&run.expected);
     let meets = |goal| !problems.iter().any(|problem| run.blocks_goal(goal, problem));
-    // A deployment with cut links looks healthy at first.
+    // A lasting fault such as a network partition does not show in the first polls.
     let is_healthy = meets(WaitGoal::Recovered) && !run.has_lasting_fault();
-    record_effect(run, view, at, is_healthy);
+    record_effect(run, view, polled_at, is_healthy);
 
     let masters = run.masters(view);
     let is_reachable =
         masters.iter().all(|master| master.as_ref().is_some_and(|master| master.ready));
     let is_writable = run.all_masters_serve(&masters);
-    let has_any_ended = previous.members.iter().any(|old| has_ended(old, view));
+    let has_any_process_ended = previous.members.iter().any(|old| has_ended(old, view));
     let has_master_ended =
         previous.masters().any(|(old, _)| has_ended(old, view) && !run.is_under_lasting_fault(old));
 
     let health = &mut run.tracker.borrow_mut().health;
-    health.ready.record(at, meets(WaitGoal::Ready), has_any_ended);
-    health.recovered.record(at, meets(WaitGoal::Recovered), has_any_ended);
-    health.writable.record(at, is_writable, has_master_ended);
-    health.reachable.record(at, is_reachable, has_master_ended);
+    health.ready.record(polled_at, meets(WaitGoal::Ready), has_any_process_ended);
+    health.recovered.record(polled_at, meets(WaitGoal::Recovered), has_any_process_ended);
+    health.writable.record(polled_at, is_writable, has_master_ended);
+    health.reachable.record(polled_at, is_reachable, has_master_ended);
 }
 
 /// Updates the effect of the watched action from one poll.
-fn record_effect(run: &SurvivalRun, view: &HealthView, at: Instant, is_healthy: bool) {
+fn record_effect(run: &SurvivalRun, view: &HealthView, polled_at: Instant, is_healthy: bool) {
     let mut tracker = run.tracker.borrow_mut();
     let Some(action) = &mut tracker.action else { return };
-    if action.has_proved_harmless(at) {
+    if action.has_proved_harmless(polled_at) {
         tracker.action = None;
         return;
     }
 
     let was_disturbed = action.watch.effect.began.is_some();
-    action.watch.record(view, at, is_healthy, |member| run.is_under_lasting_fault(member));
+    action.watch.record(view, polled_at, is_healthy, |member| run.is_under_lasting_fault(member));
     if !action.may_intend_restart {
         return;
     }

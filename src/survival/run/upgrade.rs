@@ -2,6 +2,11 @@
 //!
 //! Each version of the manifests has a [`SurvivalRun`] of its own. The shards, with their data and
 //! their clients, pass from one run to the next.
+//!
+//! A plan holds one version of the manifests. A shard is one master with its replicas. A run
+//! records what it sees in its observation. A view is the result of one poll, and its members are
+//! the Redis and Sentinel containers of the pods. A stand-in is a Redis of this machine that runs
+//! in place of an image. An open login is a way into Redis that needs no password.
 
 use super::{SurvivalPlan, SurvivalRun, apply::ManifestUpdate, group, open_logins};
 use crate::{
@@ -18,6 +23,9 @@ use crate::{
 };
 use serde_json::json;
 use std::{collections::BTreeSet, slice};
+
+/// Makes `settle` return as soon as the problems are gone, without a wait for steady roles.
+const NO_STEADY_WINDOW_MS: u64 = 0;
 
 impl SurvivalRun {
     /// Rolls the plan out while clients write. Afterwards [`Self::successor`] holds the run of the
@@ -37,25 +45,26 @@ impl SurvivalRun {
         }
         ensure_stand_ins_suffice(&self.plan, &plan)?;
 
-        let mut next = self.replace_pods(plan, &update).await?;
-        let after = next.await_upgraded_deployment(self).await?;
+        let mut new_run = self.replace_pods(plan, &update).await?;
+        let after = new_run.await_upgraded_deployment(self).await?;
         if after.problems.is_empty() {
-            upgrade.open_logins = next.open_logins_added_since(self, &after.view).await?;
+            upgrade.open_logins = new_run.open_logins_added_since(self, &after.view).await?;
         }
 
-        next.inherit_observation(self, upgrade, after);
-        next.logs = self.logs.take();
-        next.next.replace(Some(self.plan.clone()));
-        next.tracker.get_mut().injected = self.tracker.borrow().injected;
-        self.successor.replace(Some(Box::new(next)));
+        new_run.inherit_observation(self, upgrade, after);
+        new_run.logs = self.logs.take();
+        // A rollback applies the old plan next.
+        new_run.next.replace(Some(self.plan.clone()));
+        new_run.tracker.get_mut().injected = self.tracker.borrow().injected;
+        self.successor.replace(Some(Box::new(new_run)));
         Ok(())
     }
 
     /// Once the pods are replaced, waits for new Jobs, points the clients at the new deployment,
     /// and waits until it is as healthy as the `previous` one was.
     async fn await_upgraded_deployment(&mut self, previous: &Self) -> Result<SettledState> {
-        let rollout = self.observation.get_mut().before.clone();
-        let is_rolled_out = rollout.problems.is_empty();
+        let after_rollout = self.observation.get_mut().before.clone();
+        let is_rolled_out = after_rollout.problems.is_empty();
         if is_rolled_out {
             self.await_new_jobs(&previous.plan).await?;
         }
@@ -63,11 +72,11 @@ impl SurvivalRun {
         // A problem that the old manifests had too does not count as new.
         let old_problems = previous.observation.borrow().before.problems.clone();
         self.observation.get_mut().before.problems = old_problems;
-        if !is_rolled_out || self.masters(&rollout.view).iter().any(Option::is_none) {
-            return Ok(rollout);
+        if !is_rolled_out || self.masters(&after_rollout.view).iter().any(Option::is_none) {
+            return Ok(after_rollout);
         }
 
-        let route = self.choose_route(&rollout.view).await?;
+        let route = self.choose_route(&after_rollout.view).await?;
         self.route.replace(Some(route));
         self.settle(&mut self.progress(), self.steady_ms(), |problem| self.is_new_problem(problem))
             .await
@@ -81,7 +90,8 @@ impl SurvivalRun {
     ) -> Result<Vec<OpenLogin>> {
         let mut logins = Box::pin(open_logins::find(self, view)).await?;
         for old in &previous.observation.borrow().open_logins {
-            if old.unanswered.is_none() {
+            let was_proven = old.unanswered.is_none();
+            if was_proven {
                 logins.retain(|new| !old.is_like(new));
             }
         }
@@ -96,25 +106,26 @@ impl SurvivalRun {
         let has_stand_in = previous.plan.applied.stand_ins.contains(&old_image)
             || self.plan.applied.stand_ins.contains(&new_image);
         let left_out = self.containers_without_image();
-        let new = self.observation.take();
-        let old = previous.observation.take();
+        let new_observation = self.observation.take();
+        let old_observation = previous.observation.take();
 
-        let ran_same_version = redis_version(&old) == redis_version(&new);
+        let ran_same_version = redis_version(&old_observation) == redis_version(&new_observation);
         if has_stand_in && old_image != new_image && ran_same_version {
-            upgrade.one_program = redis_version(&new);
+            // One and the same program stood in for both images.
+            upgrade.one_program = redis_version(&new_observation);
         }
         upgrade.images = [old_image, new_image];
-        upgrade.shards = new.shards;
+        upgrade.shards = new_observation.shards;
 
         self.observation.replace(EventObservation {
             after: Some(after),
             upgrade: Some(upgrade),
             crashes: Vec::new(),
-            services: new.services,
-            stuck_rollout: new.stuck_rollout,
-            pulled: new.pulled,
+            services: new_observation.services,
+            stuck_rollout: new_observation.stuck_rollout,
+            pulled: new_observation.pulled,
             left_out,
-            ..old
+            ..old_observation
         });
     }
 
@@ -137,7 +148,7 @@ impl SurvivalRun {
             return Ok(());
         }
 
-        let view_count = self.observation.borrow().views.len();
+        let views_before_rollback = self.observation.borrow().views.len();
         let update = self.apply(&mut old_plan).await?;
         let rollback = if update.replaced.is_empty()
             && let Some(refused) = update.refused.first()
@@ -150,7 +161,7 @@ impl SurvivalRun {
         };
 
         let mut observation = self.observation.borrow_mut();
-        observation.views.truncate(view_count);
+        observation.views.truncate(views_before_rollback);
         observation.upgrade.get_or_insert_default().rollback = Some(rollback);
         Ok(())
     }
@@ -186,20 +197,20 @@ impl SurvivalRun {
         old_members.retain(|member| update.replaced.contains(&member.workload));
         self.delete_unready_old_pods(&old_members).await?;
 
-        let mut next = self.new_successor(plan, &old_members);
-        let settled = self.during(Box::pin(next.take_over(self, &old_members, update))).await?;
-        next.expected.masters = Some(settled.view.masters().count());
-        next.find_shards(&settled.view).await?;
+        let mut new_run = self.new_successor(plan, &old_members);
+        let settled = self.during(Box::pin(new_run.take_over(self, &old_members, update))).await?;
+        new_run.expected.masters = Some(settled.view.masters().count());
+        new_run.find_shards(&settled.view).await?;
 
         self.route.take();
-        next.inherit_shards(self);
-        // Each shard has to find its new master now: until `before` is set, every pod counts as a
-        // replacement.
-        next.masters(&settled.view);
-        next.writers.set(self.writers.get());
-        next.scenario_data.set(self.scenario_data.get());
-        next.observation.get_mut().before = settled;
-        Ok(next)
+        new_run.inherit_shards(self);
+        // This call makes each shard remember its new master. It must come before `before` is set,
+        // because only until then does every pod count as a replacement of an old master.
+        new_run.masters(&settled.view);
+        new_run.writers.set(self.writers.get());
+        new_run.scenario_data.set(self.scenario_data.get());
+        new_run.observation.get_mut().before = settled;
+        Ok(new_run)
     }
 
     /// Deletes the pods that are not ready, as an administrator would: a StatefulSet does not
@@ -219,15 +230,15 @@ impl SurvivalRun {
     fn new_successor(&self, plan: SurvivalPlan, old_members: &[Member]) -> Self {
         let outdated = old_members.iter().map(|member| member.uid.clone()).collect();
         let deployment = self.deployment.successor(group::servers(&plan), outdated);
-        let mut next = Self {
+        let mut new_run = Self {
             began: self.began,
             heartbeat: self.heartbeat.clone(),
             ..Self::new(plan, deployment)
         };
-        next.timeouts.detection = self.timeouts.detection;
-        next.timeouts.replication = self.timeouts.replication;
-        next.expected.unready_replicas = self.expected.unready_replicas;
-        next
+        new_run.timeouts.detection = self.timeouts.detection;
+        new_run.timeouts.replication = self.timeouts.replication;
+        new_run.expected.unready_replicas = self.expected.unready_replicas;
+        new_run
     }
 
     /// Replaces the shards of this run with those of the `previous` run. A shard whose Sentinel
@@ -250,36 +261,37 @@ impl SurvivalRun {
         update: &ManifestUpdate,
     ) -> Result<SettledState> {
         self.expect_pods().await?;
-        let began = self.deployment.now_ms();
+        let began_ms = self.deployment.now_ms();
         if let Some(failed) = self.roll_out_by_hand(previous, old_members, update).await? {
             return Ok(failed);
         }
 
-        let mut remaining = self.poll().await?.members;
-        remaining.retain(|member| self.runs_old_manifests(member));
+        let mut remaining_old = self.poll().await?.members;
+        remaining_old.retain(|member| self.runs_old_manifests(member));
         let is_replaced = |member: &Member| update.replaced.contains(&member.workload);
-        let stuck = self.await_rollout(&remaining, is_replaced).await?;
+        let stuck = self.await_rollout(&remaining_old, is_replaced).await?;
         if let Some(stuck) = stuck {
             let view = self.view();
-            remaining.retain(|member| has_pod_of(&view, member));
-            if !stuck.reason.contains("Multi-Attach") {
+            remaining_old.retain(|member| has_pod_of(&view, member));
+            let waits_for_volume = stuck.reason.contains("Multi-Attach");
+            if !waits_for_volume {
                 let mut problems = view.problems(&self.expected);
                 problems.retain(|problem| self.is_problem_of_new_pod(previous, problem));
                 if problems.is_empty()
-                    && let Some(member) = remaining.first()
+                    && let Some(member) = remaining_old.first()
                 {
                     problems.push(HealthProblem::new(ProblemKind::NotReady, member, stuck.reason));
                 }
-                return Ok(SettledState { waited_ms: view.at_ms - began, view, problems });
+                return Ok(SettledState { waited_ms: view.at_ms - began_ms, view, problems });
             }
 
             // A new pod waits for a volume that an old pod still has.
             self.observation.get_mut().stuck_rollout = Some(stuck.reason);
-            self.release_volumes(previous, &remaining).await?;
+            self.release_volumes(previous, &remaining_old).await?;
         }
 
         let settled = self.settle_new_pods(previous).await?;
-        Ok(SettledState { waited_ms: settled.view.at_ms - began, ..settled })
+        Ok(SettledState { waited_ms: settled.view.at_ms - began_ms, ..settled })
     }
 
     /// Deletes the old pods that no controller would replace, one at a time and the last pod first.
@@ -304,9 +316,12 @@ impl SurvivalRun {
                 continue;
             }
 
-            self.delete(slice::from_ref(member), Deletion::InOrder).await?;
-            let counts = |problem: &HealthProblem| self.is_problem_of_new_pod(previous, problem);
-            let settled = self.settle(&mut self.progress(), 0, counts).await?;
+            let graceful_deletion = Deletion::InOrder;
+            self.delete(slice::from_ref(member), graceful_deletion).await?;
+            let is_new_pod_problem =
+                |problem: &HealthProblem| self.is_problem_of_new_pod(previous, problem);
+            let settled =
+                self.settle(&mut self.progress(), NO_STEADY_WINDOW_MS, is_new_pod_problem).await?;
             if !settled.problems.is_empty() {
                 return Ok(Some(settled));
             }
@@ -322,12 +337,13 @@ impl SurvivalRun {
         let is_new_pod_problem = |problem: &HealthProblem| {
             problem.kind.is_pod_problem() && previous.is_new_problem(problem)
         };
-        self.settle(&mut progress, 0, is_new_pod_problem).await?;
+        self.settle(&mut progress, NO_STEADY_WINDOW_MS, is_new_pod_problem).await?;
 
         self.drop_unrelated()?;
         self.expect_pods().await?;
         self.expected.unready_replicas = self.view().has_only_master_ready();
-        self.settle(&mut progress, 0, |problem| previous.is_new_problem(problem)).await
+        self.settle(&mut progress, NO_STEADY_WINDOW_MS, |problem| previous.is_new_problem(problem))
+            .await
     }
 
     fn runs_old_manifests(&self, member: &Member) -> bool {
@@ -343,8 +359,8 @@ impl SurvivalRun {
         problem.kind.is_pod_problem() && !is_in_old_pod && previous.is_new_problem(problem)
     }
 
-    /// Scales the workloads of the old pods to zero and back. A pod that is only deleted comes
-    /// back, and may get the volume again.
+    /// Frees the volumes of the old pods by scaling their workloads to zero and back. Deleting a
+    /// pod is not enough, because its replacement may get the volume again.
     async fn release_volumes(&self, previous: &Self, old_members: &[Member]) -> Result {
         let mut scaled_workloads = BTreeSet::new();
         for member in old_members {
@@ -352,20 +368,20 @@ impl SurvivalRun {
                 continue;
             }
             let workload = &previous.deployment.server(member)?.role.id.workload;
-            let Some(live) = self.target().get(workload).await? else { continue };
+            let Some(live_workload) = self.target().get(workload).await? else { continue };
 
             self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
-            let until = self.deployment.now_ms() + self.timeouts.start();
+            let until_ms = self.deployment.now_ms() + self.timeouts.start();
             self.watch(async |view| {
                 let has_pods = view.members.iter().any(|other| other.workload == member.workload);
-                if has_pods && view.at_ms < until {
-                    return Ok(self.awaiting(format!("{workload} to release its volume"), until));
+                if has_pods && view.at_ms < until_ms {
+                    return Ok(self.awaiting(format!("{workload} to release its volume"), until_ms));
                 }
                 Ok(Poll::Ready(()))
             })
             .await?;
 
-            let scale_back = json!({ "spec": { "replicas": live["spec"]["replicas"] } });
+            let scale_back = json!({ "spec": { "replicas": live_workload["spec"]["replicas"] } });
             self.target().patch(workload, &scale_back).await?;
         }
         Ok(())
@@ -381,9 +397,10 @@ fn redis_version(observation: &EventObservation) -> Option<String> {
     observation.shards.first()?.version.clone()
 }
 
-/// Fails if stand-ins would decide whether the new image reads the files of the old image. A
-/// stand-in is another version of Redis that runs in place of an image.
+/// Fails if the test would have to show whether the new image reads the files of the old image, but
+/// another version of Redis runs in place of one of them.
 fn ensure_stand_ins_suffice(old: &SurvivalPlan, new: &SurvivalPlan) -> Result {
+    // The old image writes the data files, and the new image reads them.
     let writer = ImageRef::parse(&old.image());
     let reader = ImageRef::parse(&new.image());
     let [_, newest_writer_version] = writer.versions();
@@ -391,12 +408,12 @@ fn ensure_stand_ins_suffice(old: &SurvivalPlan, new: &SurvivalPlan) -> Result {
     let changes_family = writer.family() != reader.family();
     let is_downgrade = newest_reader_version < newest_writer_version;
 
-    let (needed_proof, remark) = match (new.stand_in_remark(), old.stand_in_remark()) {
-        (Some(remark), _) | (_, Some(remark)) if changes_family => {
-            ("the images themselves show whether one reads the data of the other", remark)
+    let (needed_proof, stand_in_note) = match (new.stand_in_remark(), old.stand_in_remark()) {
+        (Some(stand_in_note), _) | (_, Some(stand_in_note)) if changes_family => {
+            ("the images themselves show whether one reads the data of the other", stand_in_note)
         }
-        (Some(remark), _) if is_downgrade => {
-            ("the older Redis itself shows whether it reads the data", remark)
+        (Some(stand_in_note), _) if is_downgrade => {
+            ("the older Redis itself shows whether it reads the data", stand_in_note)
         }
         _ => return Ok(()),
     };
@@ -404,16 +421,16 @@ fn ensure_stand_ins_suffice(old: &SurvivalPlan, new: &SurvivalPlan) -> Result {
     let message = match reader.reads_files_of(&writer) {
         Some(FileCompatibility::Yes) => format!(
             "by their tags, {reader} reads the files of {writer}, but the images did not run; \
-             {remark}"
+             {stand_in_note}"
         ),
-        _ => format!("only {needed_proof}; {remark}"),
+        _ => format!("only {needed_proof}; {stand_in_note}"),
     };
     Err(SurvivalError::Untested(message))
 }
 
 impl SurvivalPlan {
-    /// Returns the remark that another version ran in place of the image of the Redis under test.
-    /// Returns `None` if no other version ran.
+    /// Returns the sentence that says which other version ran in place of the image of the Redis
+    /// under test. Returns `None` if no other version ran.
     fn stand_in_remark(&self) -> Option<&String> {
         self.applied.other_version(&self.image())
     }

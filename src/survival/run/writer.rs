@@ -1,4 +1,7 @@
 //! Tracks the client that writes to one shard, and the earlier clients that it has replaced.
+//!
+//! A shard is one master with its replicas. A [`Writing`] is the handle of a running client. When a
+//! client stops, it returns a [`Ledger`], which lists each of its writes with the outcome.
 
 use crate::survival::{
     Result, SurvivalError,
@@ -41,6 +44,7 @@ impl ShardWriter {
         if self.is_writing()
             && let Some((_, writing)) = &self.current
         {
+            // Waits until a write has been acknowledged since the last failure.
             writing.settled(Limits::default().total_timeout()).await;
         }
         self.replace(None);
@@ -48,17 +52,18 @@ impl ShardWriter {
 
         let mut merged = Ledger::default();
         for result in results {
-            let stopped = result.map_err(|error| {
+            let stop_result = result.map_err(|error| {
                 SurvivalError::Undecided(format!("a client did not stop: {error}"))
             })?;
-            let mut ledger = stopped?;
+            let mut ledger = stop_result?;
             if ledger.workloads.iter().any(|workload| !workload.complete) {
                 return Err(SurvivalError::Undecided(
                     "the client pod ended during the event".into(),
                 ));
             }
 
-            // A comparison expects an acknowledged write of each workload.
+            // A later comparison with Redis expects an acknowledged write of each workload (the
+            // plan of what a client writes), so a client without one must not list its workload.
             if ledger.acknowledged() == 0 {
                 ledger.workloads.clear();
             }

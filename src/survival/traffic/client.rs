@@ -2,6 +2,11 @@
 //!
 //! Each method of [`Client`] sends one request to the agent: Redis commands, a load, a workload, a
 //! read-back or an HTTP request. The agent runs it through the pod's own network.
+//!
+//! The agent is this program, started inside the pod. It answers each request with a series of
+//! records. A load repeats one command for a range of numbers, and a [`Tally`] counts its answers.
+//! A [`Workload`] is a plan of writes, and a [`Ledger`] lists each write with its outcome. The
+//! [`Target`] is the cluster that the pod runs on.
 
 use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
@@ -81,6 +86,7 @@ impl Reply {
         matches!(&self.answer, Answer::Refused(reason) if connect_failed(reason))
     }
 
+    /// The former name of [`Self::connect_failed`].
     #[doc(hidden)]
     #[must_use]
     pub fn met_nobody(&self) -> bool {
@@ -249,9 +255,10 @@ impl Client {
     ) -> Result<Vec<Reply>, TrafficError> {
         let names: Vec<&str> = commands.iter().filter_map(|args| args.first().copied()).collect();
         let encoded = commands.iter().map(|args| encode_command(args)).collect();
-        let op = Op::Commands { address: self.agent_address(endpoint), commands: encoded, limits };
+        let agent_op =
+            Op::Commands { address: self.agent_address(endpoint), commands: encoded, limits };
         let mut records =
-            self.link.request(format!("{} at {endpoint}", names.join(", ")), op).await?;
+            self.link.request(format!("{} at {endpoint}", names.join(", ")), agent_op).await?;
 
         let mut replies = Vec::new();
         loop {
@@ -267,18 +274,18 @@ impl Client {
     pub(crate) async fn ask(
         &self,
         endpoint: &Endpoint,
-        question: CommandRequest,
+        request: CommandRequest,
     ) -> Result<Vec<CommandOutcome>, TrafficError> {
-        let connections = question.connections;
-        let limit = question.limits.total_timeout() + question.limits.reply_timeout() + GRACE;
-        let op = Op::Ask { address: self.agent_address(endpoint), question };
-        let mut records = self.link.request(format!("a command at {endpoint}"), op).await?;
+        let connection_count = request.connections;
+        let timeout = request.limits.total_timeout() + request.limits.reply_timeout() + GRACE;
+        let agent_op = Op::Ask { address: self.agent_address(endpoint), question: request };
+        let mut records = self.link.request(format!("a command at {endpoint}"), agent_op).await?;
 
         let mut outcomes = Vec::new();
         loop {
-            match records.next_within(limit).await? {
+            match records.next_within(timeout).await? {
                 RecordBody::Outcome { outcome } => outcomes.push(outcome),
-                RecordBody::Done if outcomes.len() == connections => return Ok(outcomes),
+                RecordBody::Done if outcomes.len() == connection_count => return Ok(outcomes),
                 other => return Err(records.unexpected(&other)),
             }
         }
@@ -290,8 +297,8 @@ impl Client {
     /// The agent is gone, or the load does not finish within its time limit.
     pub async fn load(&self, endpoint: &Endpoint, load: Load) -> Result<Tally, TrafficError> {
         let command = load.args.first().map_or("", String::as_str);
-        let operation = format!("{command} for {}..{} at {endpoint}", load.from, load.to);
-        let op = Op::Pipeline(Pipeline {
+        let description = format!("{command} for {}..{} at {endpoint}", load.from, load.to);
+        let agent_op = Op::Pipeline(Pipeline {
             address: self.agent_address(endpoint),
             load,
             seed: random_seed(),
@@ -301,14 +308,15 @@ impl Client {
             limits: Limits::PATIENT,
         });
 
-        let records = self.link.request(operation, op).await?;
+        let records = self.link.request(description, agent_op).await?;
         match records.single_within(LOAD_TIMEOUT).await? {
             RecordBody::Tally(tally) => Ok(tally),
             other => Err(unexpected_record("a load", &other)),
         }
     }
 
-    /// Writes these batches of keys, or only counts their keys.
+    /// Fills Redis with these batches of keys. With `only_count`, it writes nothing and only counts
+    /// the keys of the batches.
     pub(crate) async fn fill(
         &self,
         endpoint: &Endpoint,
@@ -345,8 +353,8 @@ impl Client {
         }
 
         let seed = random_seed();
-        let op = Op::Write(workload.plan(self.agent_address(endpoint), seed));
-        let records = self.link.request(format!("writing to {endpoint}"), op).await?;
+        let agent_op = Op::Write(workload.plan(self.agent_address(endpoint), seed));
+        let records = self.link.request(format!("writing to {endpoint}"), agent_op).await?;
         Ok(Writing::start(self.clone(), records, workload, seed))
     }
 
@@ -360,12 +368,14 @@ impl Client {
         ledger: &Ledger,
         endpoint: &Endpoint,
     ) -> Result<Comparison, TrafficError> {
+        // Fails if the ledger has no acknowledged write to compare.
         ledger.proves_something()?;
 
         let databases = keys_to_read(ledger);
         let limits = Limits::PATIENT;
-        let op = Op::ReadBack { address: self.agent_address(endpoint), databases, limits };
-        let mut records = self.link.request(format!("reading back from {endpoint}"), op).await?;
+        let agent_op = Op::ReadBack { address: self.agent_address(endpoint), databases, limits };
+        let mut records =
+            self.link.request(format!("reading back from {endpoint}"), agent_op).await?;
 
         let mut stored_keys = Vec::new();
         loop {
@@ -384,10 +394,10 @@ impl Client {
     /// The agent is gone, or Redis refuses.
     pub async fn hold(&self, endpoint: &Endpoint, bytes: u64) -> Result<Holding, TrafficError> {
         let limits = Limits::PATIENT;
-        let op = Op::Hold { address: self.agent_address(endpoint), bytes, limits };
+        let agent_op = Op::Hold { address: self.agent_address(endpoint), bytes, limits };
         let mut records = self
             .link
-            .request(format!("holding {bytes} bytes of replies of {endpoint}"), op)
+            .request(format!("holding {bytes} bytes of replies of {endpoint}"), agent_op)
             .await?;
         match records.next_within(limits.total_timeout() * 10 + GRACE).await? {
             RecordBody::Held { bytes: held, broke } => {
@@ -412,10 +422,10 @@ impl Client {
             headers.push(("Content-Type".into(), "application/json".into()));
         }
 
-        let operation = format!("{method} {url}");
+        let description = format!("{method} {url}");
         let url = self.translate_url(&url);
-        let op = Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits });
-        let records = self.link.request(operation, op).await?;
+        let agent_op = Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits });
+        let records = self.link.request(description, agent_op).await?;
 
         match records.single_within(limits.total_timeout() + GRACE).await {
             Ok(RecordBody::Http { status, headers, body }) => {
@@ -464,15 +474,15 @@ fn keys_to_read(ledger: &Ledger) -> Vec<KeySelection> {
         databases.entry(place.db).or_default().patterns.insert(place.glob());
     }
 
-    let mut wanted = Vec::new();
+    let mut selections = Vec::new();
     for (db, keys) in databases {
-        wanted.push(KeySelection {
+        selections.push(KeySelection {
             db,
             keys: keys.written.into_iter().map(ToOwned::to_owned).collect(),
             matching: keys.patterns.into_iter().collect(),
         });
     }
-    wanted
+    selections
 }
 
 fn encode_command(args: &[&str]) -> Vec<Bytes> {

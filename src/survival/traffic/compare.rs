@@ -1,4 +1,8 @@
 //! Compares a ledger with the data that was read back from Redis, key by key.
+//!
+//! A [`Ledger`] lists each write of the test clients with its outcome. It also holds their
+//! workloads: the plans of what they write. A workload's places are its databases and key patterns,
+//! and its seed is a number that marks the values that it writes.
 
 use super::{
     Ledger, TrafficError, Write,
@@ -12,10 +16,12 @@ use std::collections::BTreeMap;
 /// Compares the ledger with `read_back`, which holds the keys of the ledger and all keys that match
 /// the patterns of its workloads. This function does no I/O.
 pub(super) fn compare(ledger: &Ledger, read_back: Vec<Found>) -> Result<Comparison, TrafficError> {
+    // Fails if the ledger has no acknowledged write to compare.
     ledger.proves_something()?;
+
     let mut stored_by_key: BTreeMap<(u32, String), StoredValue> =
-        read_back.into_iter().map(|found| ((found.db, found.key), found.there)).collect();
-    let mut judge = new_judge(ledger);
+        read_back.into_iter().map(|Found { db, key, there: value }| ((db, key), value)).collect();
+    let mut builder = new_judge(ledger);
 
     for ((db, key), mut writes) in writes_by_key(ledger) {
         let stored = stored_by_key
@@ -25,23 +31,24 @@ pub(super) fn compare(ledger: &Ledger, read_back: Vec<Found>) -> Result<Comparis
         // A key has one writer at a time, so Redis ran its writes in the order of sending.
         writes.sort_by_key(|write| write.sent_unix_ns);
         if writes.iter().any(|write| matches!(write.kind, WriteKind::Set { .. })) {
-            strings::check_writes(&mut judge, db, key, &writes, &stored);
+            strings::check_writes(&mut builder, db, key, &writes, &stored);
         } else {
-            streams::check_writes(&mut judge, db, key, &writes, &stored);
+            streams::check_writes(&mut builder, db, key, &writes, &stored);
         }
     }
 
     // The ledger has no write to any of the remaining keys.
     for ((db, key), stored) in stored_by_key {
         if is_workload_key(ledger, db, &key) {
-            judge.record_unwritten_key(db, &key, &stored);
+            builder.record_unwritten_key(db, &key, &stored);
         }
     }
 
-    judge.result.update_loss();
-    Ok(judge.result)
+    builder.result.update_loss();
+    Ok(builder.result)
 }
 
+/// Returns a builder that has not counted any write yet.
 fn new_judge(ledger: &Ledger) -> ComparisonBuilder {
     let incomplete_workloads = ledger.workloads.iter().filter(|planned| !planned.complete);
     ComparisonBuilder {

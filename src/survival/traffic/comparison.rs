@@ -1,6 +1,7 @@
 //! The result of comparing a ledger with the data in Redis.
 //!
-//! Each acknowledged write is kept, lost or changed. A value that no client wrote is a phantom.
+//! A ledger lists each write of the test clients with its outcome. Each acknowledged write is kept,
+//! lost or changed. A value that no client wrote is a phantom.
 
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt};
@@ -63,13 +64,13 @@ impl Loss {
 /// One write or value in which Redis differs from the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Difference {
-    /// `lost`, `changed` or `phantom`.
+    /// The kind of difference: `lost`, `changed` or `phantom`.
     pub what: &'static str,
     /// The database.
     pub db: u32,
     /// The key.
     pub key: String,
-    /// The number of the write in its workload. `None` for a phantom.
+    /// The position of the write among the writes of its client. `None` for a phantom.
     pub write: Option<u64>,
     /// Describes the acknowledged value and the stored value.
     pub detail: String,
@@ -92,8 +93,8 @@ impl Comparison {
         self.unknown_kept += other.unknown_kept;
         self.unknown_lost += other.unknown_lost;
 
-        for (run_id, missed) in &other.missed_of {
-            *self.missed_of.entry(run_id.clone()).or_default() += missed;
+        for (run_id, missed_count) in &other.missed_of {
+            *self.missed_of.entry(run_id.clone()).or_default() += missed_count;
         }
         self.differences.extend_from_slice(&other.differences);
         self.missed_unix_ns.extend(&other.missed_unix_ns);

@@ -1,4 +1,7 @@
 //! The address and login of a Redis. Passwords and keys are never printed.
+//!
+//! The connections are made by the agent, which is this program running inside a client pod. This
+//! file also converts an [`Endpoint`] to the form that is sent to the agent.
 
 use super::agent::wire::{MasterRoute, RedisAddress, Tls, TlsSettings, TlsVerification};
 use redis::{ConnectionAddr, IntoConnectionInfo};
@@ -159,16 +162,18 @@ impl Endpoint {
     }
 
     /// Returns an endpoint with the same login that asks these Sentinels for the master at each
-    /// connection. A host in `at` may be a Service.
+    /// connection. A host in `addresses` may be a Service.
     #[must_use]
     pub fn via_sentinels(
         &self,
-        master: &str,
+        master_name: &str,
         sentinel_login: &Self,
-        at: Vec<(String, u16)>,
+        addresses: Vec<(String, u16)>,
     ) -> Self {
+        // The login needs no host or port, because those come from `addresses`.
         let login = sentinel_login.at("", 0).database(0);
-        let sentinels = Sentinels { master: master.to_owned(), at, password: None, tls: None };
+        let sentinels =
+            Sentinels { master: master_name.to_owned(), at: addresses, password: None, tls: None };
         Self {
             sentinels: Some(sentinels),
             sentinel_login: Some(Box::new(login)),
@@ -197,29 +202,29 @@ impl Endpoint {
         self
     }
 
-    /// Converts the endpoint to the form that the agent needs. `translate` maps each host name to
-    /// the name that it has in the client pod.
-    pub(super) fn address(&self, translate: &dyn Fn(&str) -> String) -> RedisAddress {
-        let route = self.agent_route(translate);
+    /// Converts the endpoint to the form that the agent needs. `translate_host` maps each host name
+    /// to the name that it has in the client pod.
+    pub(super) fn address(&self, translate_host: &dyn Fn(&str) -> String) -> RedisAddress {
+        let route = self.agent_route(translate_host);
         let renamed = self
             .renamed
             .iter()
             .map(|(command, name)| (command.to_ascii_uppercase(), name.expose().to_owned()))
             .collect();
         RedisAddress {
-            host: translate(&self.host),
+            host: translate_host(&self.host),
             port: self.port,
             db: self.db,
             username: self.username.clone(),
             password: self.password.as_ref().map(|password| password.expose().to_owned()),
-            tls: self.agent_tls(translate),
+            tls: self.agent_tls(translate_host),
             renamed,
             route,
         }
     }
 
     /// Returns how the agent finds the master, or `None` if it connects to the host directly.
-    fn agent_route(&self, translate: &dyn Fn(&str) -> String) -> Option<MasterRoute> {
+    fn agent_route(&self, translate_host: &dyn Fn(&str) -> String) -> Option<MasterRoute> {
         if let Some(sentinels) = &self.sentinels {
             let default_login = Self {
                 password: sentinels.password.clone(),
@@ -229,22 +234,22 @@ impl Endpoint {
             let login = self.sentinel_login.as_deref().unwrap_or(&default_login);
             return Some(MasterRoute::Sentinels {
                 master: sentinels.master.clone(),
-                login: Box::new(login.address(translate)),
-                at: translate_hosts(&sentinels.at, translate),
+                login: Box::new(login.address(translate_host)),
+                at: translate_hosts(&sentinels.at, translate_host),
             });
         }
 
         let cluster = self.cluster.as_ref()?;
         Some(MasterRoute::Cluster {
-            seeds: translate_hosts(&cluster.seeds, translate),
+            seeds: translate_hosts(&cluster.seeds, translate_host),
             key: cluster.key.clone(),
         })
     }
 
     /// Returns the TLS settings for the agent, or `None` for plain TCP.
-    fn agent_tls(&self, translate: &dyn Fn(&str) -> String) -> Option<TlsSettings> {
+    fn agent_tls(&self, translate_host: &dyn Fn(&str) -> String) -> Option<TlsSettings> {
         let tls = self.tls.clone()?;
-        let trust = Tls { name: tls.name.as_deref().map(translate), ..tls };
+        let trust = Tls { name: tls.name.as_deref().map(translate_host), ..tls };
         let certificate = self.client_certificate.clone();
         let identity = certificate.map(|certificate| (certificate.chain.0, certificate.key.0));
         Some(TlsSettings { trust, verify: self.verify, identity })
@@ -253,9 +258,9 @@ impl Endpoint {
 
 fn translate_hosts(
     addresses: &[(String, u16)],
-    translate: &dyn Fn(&str) -> String,
+    translate_host: &dyn Fn(&str) -> String,
 ) -> Vec<(String, u16)> {
-    addresses.iter().map(|(host, port)| (translate(host), *port)).collect()
+    addresses.iter().map(|(host, port)| (translate_host(host), *port)).collect()
 }
 
 impl fmt::Display for Endpoint {
@@ -283,25 +288,25 @@ impl FromStr for Endpoint {
 
     fn from_str(text: &str) -> Result<Self, NotAnEndpoint> {
         let invalid = |reason: &str| NotAnEndpoint(reason.to_owned());
-        let info = text
+        let connection_info = text
             .trim()
             .into_connection_info()
             .map_err(|error| invalid(error.detail().unwrap_or("it does not parse")))?;
-        let ConnectionAddr::Tcp(host, port) = info.addr() else {
+        let ConnectionAddr::Tcp(host, port) = connection_info.addr() else {
             return Err(invalid(
                 "only redis:// is read here: no socket, and no rediss://, which does not say whom \
                  to trust",
             ));
         };
 
-        let redis = info.redis_settings();
-        let db =
-            u32::try_from(redis.db()).map_err(|_| invalid("the database is no number in range"))?;
+        let settings = connection_info.redis_settings();
+        let db = u32::try_from(settings.db())
+            .map_err(|_| invalid("the database is no number in range"))?;
         Ok(Self {
             host: host.clone(),
             port: *port,
-            username: redis.username().map(ToOwned::to_owned),
-            password: redis.password().map(Secret::from),
+            username: settings.username().map(ToOwned::to_owned),
+            password: settings.password().map(Secret::from),
             db,
             ..Self::default()
         })

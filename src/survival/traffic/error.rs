@@ -1,5 +1,9 @@
 //! The errors of sending traffic and of comparing its results. They are problems of the test
 //! harness; an error reply from Redis is never one of them.
+//!
+//! The agent is this program running inside a client pod, and the target is the cluster that the
+//! pod runs on. A workload is a plan of writes. The ledger lists each write with its outcome, and
+//! is later compared with the data in Redis.
 
 use crate::targets::TargetError;
 use std::time::Duration;
@@ -57,7 +61,7 @@ pub enum TrafficError {
          nothing; {example}"
     )]
     ProvesNothing {
-        /// `write`, `string` or `stream entry`.
+        /// The kind of write: `write`, `string` or `stream entry`.
         what: &'static str,
         /// The number of the database.
         db: u32,
@@ -74,7 +78,7 @@ pub enum TrafficError {
         /// The key that was not read.
         key: String,
     },
-    /// The workload has no count, so it would never finish.
+    /// The workload does not limit its number of writes, so it would never finish.
     #[error("the workload has no count, so that it never finishes: stop it")]
     Endless,
     /// The workload names no keys to write to.

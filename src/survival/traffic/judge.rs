@@ -1,4 +1,9 @@
 //! Counts the writes that are kept, lost or changed while a comparison is made.
+//!
+//! A comparison checks the data in Redis against the ledger, which lists each write of the test
+//! clients. The writes are sent by the agent, a process in a client pod that follows a workload (a
+//! plan of writes). Each value carries the seed of its workload and the number of its write, so
+//! these two identify a write.
 
 use super::{
     Write,
@@ -75,10 +80,13 @@ impl ComparisonBuilder {
 
     /// Counts the contents of a key to which the ledger has no write.
     pub(super) fn record_unwritten_key(&mut self, db: u32, key: &str, stored: &StoredValue) {
+        // An unreported write counts as one that had no answer, and is stored.
+        let is_stored = true;
+
         match stored {
             StoredValue::Nothing => {}
             StoredValue::String { content } if self.is_unreported_write(content) => {
-                self.record_unanswered(true);
+                self.record_unanswered(is_stored);
             }
             StoredValue::String { content } => {
                 let detail = format!("{content} is there, and no write of ours was to this key");
@@ -87,7 +95,7 @@ impl ComparisonBuilder {
             StoredValue::Stream { entries, .. } => {
                 for (id, content) in entries {
                     if self.is_unreported_write(content) {
-                        self.record_unanswered(true);
+                        self.record_unanswered(is_stored);
                     } else {
                         let detail =
                             format!("entry {id} is there, and no write of ours was to this stream");
@@ -103,28 +111,30 @@ impl ComparisonBuilder {
     }
 
     /// Records the server, the time and the details of a lost or changed write.
-    fn record_missed(&mut self, what: &'static str, write: &Write, detail: String) {
+    fn record_missed(&mut self, kind: &'static str, write: &Write, detail: String) {
         if let Some(run_id) = &write.run_id {
             *self.result.missed_of.entry(run_id.to_string()).or_default() += 1;
         }
         self.result.missed_unix_ns.push(write.answered_unix_ns);
-        self.list_difference(what, write.db, &write.key, Some(write.number), detail);
+        self.list_difference(kind, write.db, &write.key, Some(write.number), detail);
     }
 
+    /// Lists a difference as an example, unless the list is full. `kind` is `lost`, `changed` or
+    /// `phantom`.
     fn list_difference(
         &mut self,
-        what: &'static str,
+        kind: &'static str,
         db: u32,
         key: &str,
-        write: Option<u64>,
+        write_number: Option<u64>,
         detail: String,
     ) {
         if self.result.differences.len() < MAX_LISTED {
             self.result.differences.push(Difference {
-                what,
+                what: kind,
                 db,
                 key: key.to_owned(),
-                write,
+                write: write_number,
                 detail,
             });
         }
