@@ -159,7 +159,7 @@ impl Assumption {
 
     /// Records that a step did not query `member`, one of the servers. `why` completes a sentence
     /// that begins with the member's name.
-    pub(crate) fn not_asked(member: String, why: &str) -> Self {
+    pub(crate) fn left_out(member: String, why: &str) -> Self {
         let text = format!("{member} {why}");
         Self::new(AssumptionKind::NotAsked, VerdictEffect::Narrows, member, text)
     }

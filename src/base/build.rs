@@ -20,7 +20,7 @@ pub(crate) const ORIGIN: Option<&str> = option_env!("REDIS_CONFORMANCE_BUILD_ORI
 pub(crate) const TRIPLE: &str = env!("REDIS_CONFORMANCE_TRIPLE");
 
 /// The hidden argument with which the program prints its [`identity`].
-pub(crate) const IDENTIFY: &str = "__build";
+pub(crate) const IDENTIFY_ARGUMENT: &str = "__build";
 
 /// Returns a text that is equal for two builds with the same sources and the same
 /// [`target_features`].

@@ -6,9 +6,9 @@ use std::fs;
 
 /// The limit to ask for, which is enough for the highest `--jobs`. Some programs in pods close
 /// every descriptor up to the limit, so a higher one would slow them down.
-const WANTED: u64 = 65_536;
+const WANTED_LIMIT: u64 = 65_536;
 /// A limit that is enough for the 10,000 clients that Redis accepts by default.
-pub(crate) const ENOUGH: u64 = 10_240;
+pub(crate) const SUFFICIENT_LIMIT: u64 = 10_240;
 /// The files that a run keeps open apart from its jobs.
 const FILES_PER_RUN: u64 = 32;
 const FILES_PER_JOB: u64 = 48;
@@ -21,7 +21,7 @@ pub(crate) const REMEDY: &str = "raise it: `nofile` in /etc/security/limits.conf
 /// Raises the soft limit as far as the hard one allows. Child processes inherit it.
 pub(crate) fn raise() {
     // macOS refuses more, whatever its hard limit is.
-    let wanted = if cfg!(target_os = "macos") { 10_240 } else { WANTED };
+    let wanted = if cfg!(target_os = "macos") { 10_240 } else { WANTED_LIMIT };
     let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(soft, hard)| {
         setrlimit(Resource::RLIMIT_NOFILE, wanted.clamp(soft, hard), hard)
     });
@@ -32,7 +32,7 @@ pub(crate) fn raise() {
 
 /// Returns the current soft limit, capped at the limit that this program asks for.
 pub(crate) fn limit() -> u64 {
-    getrlimit(Resource::RLIMIT_NOFILE).map_or(WANTED, |(soft, _)| soft.min(WANTED))
+    getrlimit(Resource::RLIMIT_NOFILE).map_or(WANTED_LIMIT, |(soft, _)| soft.min(WANTED_LIMIT))
 }
 
 /// Returns how many scenarios can run at once, at least one.
@@ -40,7 +40,7 @@ pub(crate) fn limit() -> u64 {
 /// The kernel doubles its table of descriptors as files are opened. The jobs are meant to stay
 /// below the last doubling, because a table as large as the limit is taken as a sign that the files
 /// ran out.
-pub(crate) fn jobs() -> usize {
+pub(crate) fn max_parallel_jobs() -> usize {
     let usable = limit().next_power_of_two() / 2;
     usize::try_from(usable.saturating_sub(FILES_PER_RUN) / FILES_PER_JOB)
         .unwrap_or(usize::MAX)
@@ -48,7 +48,7 @@ pub(crate) fn jobs() -> usize {
 }
 
 /// Returns a hint for the user if the limit may have caused the failure with this message.
-pub(crate) fn as_cause(message: &str) -> Option<String> {
+pub(crate) fn hint_for_failure(message: &str) -> Option<String> {
     let limit = limit();
     // A failed `open` can surface as any error. But the table of descriptors never shrinks, so no
     // `open` has hit the limit while the table is smaller than that.
@@ -73,6 +73,6 @@ fn has_limited_a_pod(message: &str, limit: u64) -> bool {
         && message
             .split(|letter: char| !letter.is_ascii_digit())
             .any(|word| word == lowered_maxclients);
-    let has_run_out = limit < ENOUGH && message.contains("Too many open files");
+    let has_run_out = limit < SUFFICIENT_LIMIT && message.contains("Too many open files");
     has_lowered_maxclients || has_run_out
 }

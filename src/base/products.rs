@@ -2,7 +2,7 @@
 
 /// Redis and its forks. They share its settings, and name their programs alike: `valkey-server`,
 /// `keydb-cli`.
-pub(crate) const FORKS: [&str; 4] = ["redis", "valkey", "keydb", "redict"];
+pub(crate) const REDIS_AND_FORKS: [&str; 4] = ["redis", "valkey", "keydb", "redict"];
 /// Servers that speak the protocol of Redis and are configured differently.
 const OTHER_SERVERS: [&str; 4] = ["dragonfly", "garnet", "kvrocks", "pikiwidb"];
 /// The URL schemes of client libraries. With an `s` at the end they mean TLS.
@@ -12,7 +12,7 @@ const LOOKALIKES: [&str; 3] = ["azuredisk", "predict", "redistribut"];
 
 /// Whether a lower-case word is the name of Redis or of a fork.
 pub(crate) fn is_redis(word: &str) -> bool {
-    FORKS.contains(&word)
+    REDIS_AND_FORKS.contains(&word)
 }
 
 /// Whether a lower-case word is the name of a compatible server that is not a fork of Redis.
@@ -26,16 +26,16 @@ pub(crate) fn is_any_server(word: &str) -> bool {
 }
 
 pub(crate) fn starts_with_any_server(word: &str) -> bool {
-    FORKS.iter().chain(&OTHER_SERVERS).any(|name| word.starts_with(name))
+    REDIS_AND_FORKS.iter().chain(&OTHER_SERVERS).any(|name| word.starts_with(name))
 }
 
 /// Whether a text contains the name of Redis or of a fork, in any case.
 pub(crate) fn mentions_redis(text: &str) -> bool {
-    mentions(text, FORKS.iter())
+    mentions(text, REDIS_AND_FORKS.iter())
 }
 
 pub(crate) fn mentions_any_server(text: &str) -> bool {
-    mentions(text, FORKS.iter().chain(&OTHER_SERVERS))
+    mentions(text, REDIS_AND_FORKS.iter().chain(&OTHER_SERVERS))
 }
 
 fn mentions<'a>(text: &str, mut names: impl Iterator<Item = &'a &'a str>) -> bool {
@@ -61,13 +61,14 @@ fn is_in_lookalike(text: &str, name: &str, offset: usize) -> bool {
 
 /// Whether a name is that of Redis or of a fork with this suffix, as `valkey-server` is with
 /// `-server`.
-pub(crate) fn is_redis_with(name: &str, suffix: &str) -> bool {
+pub(crate) fn is_redis_with_suffix(name: &str, suffix: &str) -> bool {
     name.strip_suffix(suffix).is_some_and(is_redis)
 }
 
 /// Whether a text contains the name of Redis or of a fork, followed by this suffix.
-pub(crate) fn mentions_redis_with(text: &str, suffix: &str) -> bool {
-    text.match_indices(suffix).any(|(at, _)| FORKS.iter().any(|name| text[..at].ends_with(name)))
+pub(crate) fn mentions_redis_with_suffix(text: &str, suffix: &str) -> bool {
+    text.match_indices(suffix)
+        .any(|(at, _)| REDIS_AND_FORKS.iter().any(|name| text[..at].ends_with(name)))
 }
 
 #[cfg(test)]
@@ -96,11 +97,11 @@ mod tests {
         #[values("redis", "valkey", "keydb", "redict")] fork: &str,
     ) {
         assert!(
-            is_redis_with(&format!("{fork}-server"), "-server")
-                && !is_redis_with(&format!("{fork}-cli"), "-server")
+            is_redis_with_suffix(&format!("{fork}-server"), "-server")
+                && !is_redis_with_suffix(&format!("{fork}-cli"), "-server")
         );
-        assert!(mentions_redis_with(&format!("api-cli && /bin/{fork}-cli ping"), "-cli"));
-        assert!(!mentions_redis_with(&format!("api-cli {fork}"), "-cli"));
+        assert!(mentions_redis_with_suffix(&format!("api-cli && /bin/{fork}-cli ping"), "-cli"));
+        assert!(!mentions_redis_with_suffix(&format!("api-cli {fork}"), "-cli"));
     }
 
     #[rstest]

@@ -19,7 +19,8 @@ pub(crate) enum Os {
 }
 
 impl Os {
-    pub(crate) const THIS: Self = if cfg!(target_os = "linux") { Self::Linux } else { Self::MacOs };
+    pub(crate) const CURRENT: Self =
+        if cfg!(target_os = "linux") { Self::Linux } else { Self::MacOs };
 
     pub(crate) const fn install_docker(self) -> &'static str {
         match self {

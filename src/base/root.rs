@@ -23,7 +23,7 @@ impl BaseFolder {
     /// Creates a base folder from an absolute path.
     pub(crate) fn at(folder: &Path) -> Self {
         // As in the current folder of a process, links are followed.
-        Self(Some(Self::CURRENT.real(folder).into()))
+        Self(Some(Self::CURRENT.canonicalize(folder).into()))
     }
 
     pub(crate) fn folder(&self) -> io::Result<PathBuf> {
@@ -34,7 +34,7 @@ impl BaseFolder {
     }
 
     /// The absolute path with links followed, or the path as it is if it does not exist.
-    pub(crate) fn real(&self, path: &Path) -> PathBuf {
+    pub(crate) fn canonicalize(&self, path: &Path) -> PathBuf {
         Path::new(".").join(path).under(self).canonicalize().unwrap_or_else(|_| path.to_owned())
     }
 
@@ -75,7 +75,7 @@ mod tests {
             [true, true, true, false, false]
         );
         assert_eq!(root.entries(Path::new("."))?, [Path::new("./a")]);
-        assert_eq!(root.real(Path::new("")), root.folder()?);
+        assert_eq!(root.canonicalize(Path::new("")), root.folder()?);
         Ok(())
     }
 }

@@ -17,9 +17,9 @@ use std::{
 };
 
 /// Passes the confinement on to a child process, as JSON.
-const VARIABLE: &str = "REDIS_CONFORMANCE_CONFINEMENT";
+const CONFINEMENT_VARIABLE: &str = "REDIS_CONFORMANCE_CONFINEMENT";
 /// Variables that hold no secret.
-const HARMLESS: [&str; 9] =
+const HARMLESS_VARIABLES: [&str; 9] =
     ["PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "TZ", "TMPDIR", "TERM"];
 /// Variables by which this program and its tools reach registries, Docker and clusters.
 const TOOL_VARIABLES: [&str; 7] = [
@@ -34,7 +34,7 @@ const TOOL_VARIABLES: [&str; 7] = [
 const TOOL_VARIABLE_PREFIXES: [&str; 7] =
     ["REDIS_CONFORMANCE_", "XDG_", "DOCKER_", "SSL_CERT_", "HELM_", "KIND_", "TESTCONTAINERS_"];
 /// The advice with which each refusal ends.
-pub(crate) const REMEDY: &str = "if you trust the change, run gate with --trust-change";
+pub(crate) const TRUST_CHANGE_HINT: &str = "if you trust the change, run gate with --trust-change";
 
 /// The variables of a child process.
 pub(crate) type ChildEnvironment = Vec<(OsString, OsString)>;
@@ -81,7 +81,7 @@ impl Trust {
     /// Returns the limits set by the parent process: none, unless that is a `gate`. Only commands
     /// and public functions call this.
     pub(crate) fn inherited() -> Self {
-        Self::from_variable(env::var_os(VARIABLE))
+        Self::from_variable(env::var_os(CONFINEMENT_VARIABLE))
     }
 
     /// Parses the confinement that a parent process passed. A value that cannot be parsed admits
@@ -111,7 +111,7 @@ impl Trust {
     }
 
     /// Calls `action` with the locked confinement. Returns `None` if there are no limits.
-    fn with<T>(&self, action: impl FnOnce(&mut Confinement) -> T) -> Option<T> {
+    fn with_confinement<T>(&self, action: impl FnOnce(&mut Confinement) -> T) -> Option<T> {
         let mut confinement =
             self.confinement.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
         Some(action(&mut confinement))
@@ -123,28 +123,33 @@ impl Trust {
 
     /// Replaces the records with those of `base`, so that this version may use whatever the base
     /// has used so far.
-    pub(crate) fn admit_as(&self, base: &Self) {
-        let Some(recorded) = base.with(|confinement| confinement.clone()) else { return };
-        self.with(|own| *own = Confinement { top: own.top.clone(), is_base: false, ..recorded });
+    pub(crate) fn allow_what_was_used_by(&self, base: &Self) {
+        let Some(recorded) = base.with_confinement(|confinement| confinement.clone()) else {
+            return;
+        };
+        self.with_confinement(|own| {
+            *own = Confinement { top: own.top.clone(), is_base: false, ..recorded }
+        });
     }
 
     /// Returns an independent copy that admits what is recorded so far, and records nothing more.
     pub(crate) fn frozen(&self) -> Self {
-        let confinement =
-            self.with(|own| Arc::new(Mutex::new(Confinement { is_base: false, ..own.clone() })));
+        let confinement = self.with_confinement(|own| {
+            Arc::new(Mutex::new(Confinement { is_base: false, ..own.clone() }))
+        });
         Self { confinement, root: self.root.clone() }
     }
 
     /// Lets a copy of a folder of the repository count as a part of it.
     pub(crate) fn admit_copy(&self, folder: &Path) {
-        self.with(|confinement| confinement.copies.push(resolved(folder, &self.root)));
+        self.with_confinement(|confinement| confinement.copies.push(resolved(folder, &self.root)));
     }
 
     /// Whether the path is in the repository or in a copy of a part of it. Always true if there are
     /// no limits.
-    pub(crate) fn is_inside(&self, path: &Path) -> bool {
-        let Some((repository_root, copies)) =
-            self.with(|confinement| (confinement.top.clone(), confinement.copies.clone()))
+    pub(crate) fn is_inside_repository(&self, path: &Path) -> bool {
+        let Some((repository_root, copies)) = self
+            .with_confinement(|confinement| (confinement.top.clone(), confinement.copies.clone()))
         else {
             return true;
         };
@@ -154,14 +159,14 @@ impl Trust {
 
     /// Whether the path is in the repository, or the base uses it too.
     pub(crate) fn admits_path(&self, path: &Path) -> bool {
-        self.is_inside(path)
+        self.is_inside_repository(path)
             || self.admits_reference(&resolved(path, &self.root).display().to_string())
     }
 
     /// Whether the base uses this outside path or URL too. While the base is read, this also
     /// records the reference.
     pub(crate) fn admits_reference(&self, reference: &str) -> bool {
-        self.with(|confinement| {
+        self.with_confinement(|confinement| {
             if confinement.is_base {
                 confinement.references.insert(reference.to_owned());
             }
@@ -172,8 +177,8 @@ impl Trust {
 
     /// Records a refusal, and returns its message with the remedy appended.
     pub(crate) fn refuse(&self, reason: &str) -> String {
-        let refusal = format!("{reason}; {REMEDY}");
-        self.with(|confinement| confinement.refusals.insert(refusal.clone()));
+        let refusal = format!("{reason}; {TRUST_CHANGE_HINT}");
+        self.with_confinement(|confinement| confinement.refusals.insert(refusal.clone()));
         refusal
     }
 
@@ -183,12 +188,12 @@ impl Trust {
     }
 
     pub(crate) fn refusals(&self) -> BTreeSet<String> {
-        self.with(|confinement| confinement.refusals.clone()).unwrap_or_default()
+        self.with_confinement(|confinement| confinement.refusals.clone()).unwrap_or_default()
     }
 
     /// Admits a shell script and the variables that it names. Does nothing unless this is the base.
     pub(crate) fn record_script(&self, script: &str) {
-        self.with(|confinement| {
+        self.with_confinement(|confinement| {
             if confinement.is_base {
                 confinement.scripts.insert(hash(script));
                 confinement.variables.extend(variables_named_in(script));
@@ -198,8 +203,8 @@ impl Trust {
 
     /// Records the paths that a command on this machine names. Does nothing unless this is the
     /// base.
-    pub(crate) fn record_named(&self, paths: BTreeSet<PathBuf>) {
-        self.with(|confinement| {
+    pub(crate) fn record_named_paths(&self, paths: BTreeSet<PathBuf>) {
+        self.with_confinement(|confinement| {
             if confinement.is_base {
                 confinement.named.extend(paths);
             }
@@ -207,8 +212,8 @@ impl Trust {
     }
 
     /// Whether a command of the base names this file of the repository, or a link to it.
-    pub(crate) fn is_named(&self, file: &Path) -> bool {
-        self.with(|confinement| {
+    pub(crate) fn is_named_by_base_command(&self, file: &Path) -> bool {
+        self.with_confinement(|confinement| {
             let absolute = |path: &Path| resolved(&confinement.top.join(path), &self.root);
             confinement
                 .named
@@ -220,12 +225,12 @@ impl Trust {
 
     /// Whether there are limits, and they admit at least one shell script.
     pub(crate) fn has_scripts(&self) -> bool {
-        self.with(|confinement| !confinement.scripts.is_empty()).unwrap_or(false)
+        self.with_confinement(|confinement| !confinement.scripts.is_empty()).unwrap_or(false)
     }
 
     /// Refuses all scripts from now on, because they might run this changed file.
     pub(crate) fn note_altered_program(&self, file: &Path) {
-        self.with(|confinement| confinement.altered_program = Some(file.to_owned()));
+        self.with_confinement(|confinement| confinement.altered_program = Some(file.to_owned()));
     }
 
     /// Checks a script that is to run outside any pod.
@@ -233,7 +238,8 @@ impl Trust {
     /// # Errors
     /// The message that says why the script may not run.
     pub(crate) fn admit_script(&self, script: &str) -> Result<(), String> {
-        let objection = self.with(|confinement| confinement.objection_to_script(script)).flatten();
+        let objection =
+            self.with_confinement(|confinement| confinement.objection_to_script(script)).flatten();
         match objection {
             Some(offence) => Err(self.refuse(&format!("the change {offence} outside any pod"))),
             None => Ok(()),
@@ -242,7 +248,7 @@ impl Trust {
 
     /// Records the variables that a Compose file of the base names.
     pub(crate) fn note_compose_variables(&self, text: &str) {
-        self.with(|confinement| {
+        self.with_confinement(|confinement| {
             if confinement.is_base {
                 confinement.compose_variables.extend(variables_named_in(text));
             }
@@ -252,12 +258,14 @@ impl Trust {
     /// Returns the environment for a child process, which passes the limits on to it. Returns
     /// `None` if there are no limits, so that the child may inherit all variables.
     pub(crate) fn environment(&self) -> Option<ChildEnvironment> {
-        self.with(|confinement| confinement.environment())
+        self.with_confinement(|confinement| confinement.environment())
     }
 
     /// The variables for Docker Compose. They are fewer, because a Compose file can read them all.
     pub(crate) fn compose_environment(&self) -> Option<ChildEnvironment> {
-        self.with(|confinement| confinement.select(|name| name == "DOCKER_CONFIG"))
+        self.with_confinement(|confinement| {
+            confinement.select_variables(|name| name == "DOCKER_CONFIG")
+        })
     }
 }
 
@@ -300,9 +308,11 @@ impl Confinement {
     }
 
     /// Returns the variables of this process that are harmless, recorded for Compose or wanted.
-    fn select(&self, is_wanted: impl Fn(&str) -> bool) -> ChildEnvironment {
+    fn select_variables(&self, is_wanted: impl Fn(&str) -> bool) -> ChildEnvironment {
         let is_passed = |name: &str| {
-            HARMLESS.contains(&name) || self.compose_variables.contains(name) || is_wanted(name)
+            HARMLESS_VARIABLES.contains(&name)
+                || self.compose_variables.contains(name)
+                || is_wanted(name)
         };
         env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed)).collect()
     }
@@ -313,8 +323,8 @@ impl Confinement {
                 || TOOL_VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         };
         let mut environment =
-            self.select(|name| is_tool_variable(name) || self.variables.contains(name));
-        environment.push((VARIABLE.into(), serde_json::json!(self).to_string().into()));
+            self.select_variables(|name| is_tool_variable(name) || self.variables.contains(name));
+        environment.push((CONFINEMENT_VARIABLE.into(), serde_json::json!(self).to_string().into()));
         environment
     }
 }
@@ -338,9 +348,12 @@ mod tests {
             ["old", "new", "used", "other"].map(|name| top.path().join(name));
         let (base, change) = (of_folder(&old, true), of_folder(&new, false));
         assert!(base.admits_path(&used) && !change.admits_path(&used));
-        change.admit_as(&base);
-        let variable =
-            change.environment().unwrap().into_iter().rfind(|(name, _)| name == VARIABLE);
+        change.allow_what_was_used_by(&base);
+        let variable = change
+            .environment()
+            .unwrap()
+            .into_iter()
+            .rfind(|(name, _)| name == CONFINEMENT_VARIABLE);
         for trust in [Trust::from_variable(variable.map(|(_, value)| value)), change] {
             assert_eq!(
                 [&new, &used, &old, &other].map(|path| trust.admits_path(path)),

@@ -49,7 +49,7 @@ impl ChartFlags {
             release_name,
             release_namespace,
             releases,
-            rendered: Vec::new(),
+            rendered_releases: Vec::new(),
             secrets,
         }
     }

@@ -103,13 +103,17 @@ impl CheckArgs {
         let empty_report = Predicted {
             strict: self.strict,
             verbose: self.verbose,
-            verify: self.verify_command(),
+            verify_command: self.verify_command(),
             ..Predicted::default()
         };
         // The terminal only counts the hints.
         let quotes_hints = self.format != "text" || !self.reports.is_empty();
-        let checker =
-            Checker { config: &config, quotes_hints, predicted: empty_report, readers: Vec::new() };
+        let checker = Checker {
+            config: &config,
+            quotes_hints,
+            predicted: empty_report,
+            trial_deployments: Vec::new(),
+        };
         let predicted = checker.check_all(inventory)?;
 
         for format in PREDICTED_FORMATS.iter().filter(|format| format.name == self.format) {
@@ -136,8 +140,13 @@ impl CheckArgs {
 
 /// Returns the report of `check` for these deployments, with its default flags.
 pub(super) fn predict(inventory: Inventory, config: &Config) -> Result<Predicted, CommandError> {
-    Checker { config, quotes_hints: false, predicted: Predicted::default(), readers: Vec::new() }
-        .check_all(inventory)
+    Checker {
+        config,
+        quotes_hints: false,
+        predicted: Predicted::default(),
+        trial_deployments: Vec::new(),
+    }
+    .check_all(inventory)
 }
 
 /// Applies the rules to each deployment and collects the report.
@@ -148,7 +157,7 @@ struct Checker<'c> {
     /// The report so far.
     predicted: Predicted,
     /// The loaded deployments, kept so that the advised fixes can be tried on them at the end.
-    readers: Vec<rules::TrialDeployment>,
+    trial_deployments: Vec<rules::TrialDeployment>,
 }
 
 impl Checker<'_> {
@@ -171,7 +180,7 @@ impl Checker<'_> {
             self.check_deployment(deployment)?;
         }
 
-        for set_without_redis in &inventory.others {
+        for set_without_redis in &inventory.sets_without_redis {
             let may_use_other_redis = if is_compose(set_without_redis) {
                 // Compose files of one folder share their project and its network.
                 set_without_redis
@@ -192,7 +201,7 @@ impl Checker<'_> {
 
     /// Tries the advised fixes, sorts the findings and sets the hints apart.
     fn finish(self) -> Predicted {
-        let Self { config, mut predicted, readers: trial_deployments, .. } = self;
+        let Self { config, mut predicted, trial_deployments, .. } = self;
         let findings = predicted
             .findings
             .iter_mut()
@@ -218,7 +227,7 @@ impl Checker<'_> {
             candidate,
             loaded,
             roles,
-            same: equivalent_overlays,
+            equivalent_overlays,
             ..
         } = deployment;
         let names = loaded.as_ref().map(|(set, _)| ComposeNames::for_set(set)).unwrap_or_default();
@@ -277,7 +286,7 @@ impl Checker<'_> {
                 *redactor =
                     Redactor::from_objects(index.relevant(&roles).map(|object| &object.json));
                 redactor.objects(&set.compose_inputs(BaseFolder::CURRENT));
-                set.teach_names(redactor);
+                set.register_names(redactor);
                 releases.register_secrets(redactor);
             });
             let applications = ApplicationAnalysis::analyze(&index, &roles);
@@ -297,10 +306,10 @@ impl Checker<'_> {
                 let facts = rules::ManifestFacts::new(&index, &roles, redis, &usage);
                 let place_in_values =
                     runtime.block_on(rules::advise_values(&facts, &releases, finding, redactor));
-                finding.move_to(place_in_values);
+                finding.move_to_values_line(place_in_values);
             }
         }
-        findings.splice(..0, releases.repaired.iter().map(rules::repaired_build));
+        findings.splice(..0, releases.repaired.iter().map(rules::repaired_build_finding));
 
         listed.outlook = outlooks
             .into_iter()
@@ -316,7 +325,7 @@ impl Checker<'_> {
             self.predicted.remarks.push(redactor.text(&format!("{place}: {remark}")));
         }
 
-        self.readers.push(rules::TrialDeployment {
+        self.trial_deployments.push(rules::TrialDeployment {
             name: system,
             set: set.into(),
             roles,
@@ -347,7 +356,7 @@ impl Checker<'_> {
 
         let redactor = Redactor::from_objects(set.objects.iter().map(|object| &object.json));
         redactor.objects(&set.compose_inputs(BaseFolder::CURRENT));
-        set.teach_names(&redactor);
+        set.register_names(&redactor);
         applications.register_secrets(&redactor);
 
         let origin = FindingsOrigin {
@@ -386,7 +395,7 @@ impl Checker<'_> {
         let mut excerpts = Excerpts::default();
         for mut finding in findings {
             let acceptance = finding
-                .files(origin.path)
+                .files_for_accept(origin.path)
                 .find_map(|file| self.config.acceptance(&finding.id, file));
             if let Some(waiver) = acceptance {
                 finding.severity = Severity::Warning;

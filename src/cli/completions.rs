@@ -34,7 +34,7 @@ impl Completions {
 }
 
 /// Prints the man page.
-pub(super) fn manual() -> Result<(), CommandError> {
+pub(super) fn print_man_page() -> Result<(), CommandError> {
     let mut text = Vec::new();
     clap_mangen::Man::new(CliArguments::command())
         .render(&mut text)

@@ -129,7 +129,7 @@ impl ReadingPause {
 }
 
 /// This program's name if the PATH leads to it, otherwise its path.
-fn program() -> String {
+fn program_name_or_path() -> String {
     let name = env!("CARGO_PKG_NAME");
     let installed = env::split_paths(&env::var_os("PATH").unwrap_or_default())
         .find_map(|folder| folder.join(name).canonicalize().ok());
@@ -281,7 +281,7 @@ impl Demo {
         scenarios: Vec<ScenarioResult>,
     ) -> RunReport {
         let verdict = session.verdict(scenarios);
-        let mut run = session.run(
+        let mut run = session.run_report(
             selection_args,
             arguments.config.as_deref(),
             session.clock.elapsed(),
@@ -328,7 +328,7 @@ impl Demo {
     /// Suggests two commands to try after the tour. The second one works wherever the tour has
     /// worked.
     fn next_commands(&self, width: Option<usize>) -> String {
-        let program = program();
+        let program = program_name_or_path();
         let last_stop = tour().last().unwrap_or_default();
 
         let verify = self.quoted_command(&[&program, "verify", "."]);

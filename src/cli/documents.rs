@@ -89,9 +89,9 @@ pub(super) fn coverage(session: &RunSession, mut documents: DocumentsBySystem) -
 pub(super) fn redact(session: &RunSession, coverage: &mut [Coverage]) {
     for document in coverage.iter_mut().flat_map(|coverage| &mut coverage.documents) {
         for section in &mut document.sections {
-            section.heading = session.redactor().source(&section.heading);
-            section.body = session.redactor().source(&section.body);
+            section.heading = session.redactor().redact_source(&section.heading);
+            section.body = session.redactor().redact_source(&section.body);
         }
-        document.preamble = session.redactor().source(&document.preamble);
+        document.preamble = session.redactor().redact_source(&document.preamble);
     }
 }

@@ -11,7 +11,7 @@ fn names() -> impl Iterator<Item = PossibleValue> {
 }
 
 /// Returns the parser for the name of an event.
-pub(super) fn event() -> impl TypedValueParser<Value = Event> {
+pub(super) fn event_parser() -> impl TypedValueParser<Value = Event> {
     PossibleValuesParser::new(names()).try_map(|name| name.parse::<Event>())
 }
 
@@ -35,7 +35,7 @@ pub(super) fn long_help() -> String {
 }
 
 /// Returns the parser for the name of an event, or of the groups `default` and `all`.
-pub(super) fn choice() -> impl TypedValueParser<Value = EventChoice> {
+pub(super) fn choice_parser() -> impl TypedValueParser<Value = EventChoice> {
     PossibleValuesParser::new(names_and_groups()).try_map(|name| match name.as_str() {
         "default" => Ok(EventChoice::Default),
         "all" => Ok(EventChoice::All),

@@ -34,12 +34,12 @@ pub(super) struct FixArgs {
     pub(super) what: SelectionArgs,
 
     /// Try only this event, as with `verify`. Can be repeated.
-    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice(), hide_possible_values = true)]
+    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice_parser(), hide_possible_values = true)]
     #[arg(help_heading = headings::SELECTION)]
     events: Vec<EventChoice>,
 
     /// Also fix the losses at this event that the manifests accept. Can be repeated.
-    #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events::event(), hide_possible_values = true)]
+    #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events::event_parser(), hide_possible_values = true)]
     required: Vec<Event>,
 
     /// Edit the files. Changes that endanger existing data are left out.

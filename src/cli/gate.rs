@@ -48,7 +48,7 @@ pub(super) struct Gate {
     pub(super) what: SelectionArgs,
 
     /// Compare only this event, such as pod-deleted. Can be repeated.
-    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
+    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice_parser())]
     #[arg(help_heading = headings::SELECTION)]
     events: Vec<EventChoice>,
 

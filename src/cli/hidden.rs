@@ -34,7 +34,7 @@ pub(super) fn run_internal_command() -> Option<ExitCode> {
 
 /// Prints the identity of this build, if the first argument asks for it.
 fn identify() -> Option<ExitCode> {
-    if env::args_os().nth(1)? != build::IDENTIFY {
+    if env::args_os().nth(1)? != build::IDENTIFY_ARGUMENT {
         return None;
     }
 

@@ -5,7 +5,7 @@ use super::{
     CliArguments, CliCommand, CommandError,
     own_code::forward,
     progress::{send, show_progress},
-    selection_args::{EVIDENCE, SelectionArgs},
+    selection_args::{DEFAULT_EVIDENCE_FOLDER, SelectionArgs},
     target::{check_docker_host, supplier},
 };
 use crate::{
@@ -74,7 +74,7 @@ pub(super) fn run(
     }
     // For a fixture, a Rust test has started this process and sends it requests on standard input.
     let is_fixture = verify.is_some_and(|verify| matches!(verify.request, Some(RunRequest::Serve)));
-    if !is_fixture || selection_args.evidence != Path::new(EVIDENCE) {
+    if !is_fixture || selection_args.evidence != Path::new(DEFAULT_EVIDENCE_FOLDER) {
         fetch_evidence(&mut container_command, selection_args)?;
     }
     if let Some(verify) = verify {

@@ -79,7 +79,7 @@ async fn inspection_commands(
     let mut commands = Vec::new();
     match Front::open_with(Arc::clone(&target), &env::temp_dir(), "kept", options.clone()).await {
         Ok(server) => {
-            commands.extend(by_kubectl(&server.kubectl(), redis.as_ref()));
+            commands.extend(kubectl_commands(&server.kubectl(), redis.as_ref()));
             kubectl_servers.push(server);
         }
         Err(error) => {
@@ -99,7 +99,7 @@ fn with_causes(error: impl Into<anyhow::Error>) -> String {
     format!("{error:#}")
 }
 
-fn by_kubectl(kubectl: &Path, redis: Option<&ContainerRef>) -> Vec<InspectionCommand> {
+fn kubectl_commands(kubectl: &Path, redis: Option<&ContainerRef>) -> Vec<InspectionCommand> {
     let kubectl = quoted(&kubectl.display().to_string());
     let kubectl_command = |label, arguments: String| InspectionCommand {
         shows: label,
@@ -150,7 +150,7 @@ mod tests {
             pod: "redis-0".into(),
             container: "redis".into(),
         };
-        let ways = by_kubectl(Path::new("/tmp/a dir/it's/kubectl"), Some(&redis));
+        let ways = kubectl_commands(Path::new("/tmp/a dir/it's/kubectl"), Some(&redis));
         let lines: Vec<String> = ways.into_iter().filter_map(|way| way.command.ok()).collect();
         assert_eq!(lines[0], r"'/tmp/a dir/it'\''s/kubectl' get pods -A");
         assert_eq!(
@@ -165,6 +165,6 @@ mod tests {
 
     #[test]
     fn without_a_redis_pod_there_are_still_the_others() {
-        assert_eq!(by_kubectl(Path::new("/k"), None).len(), 1);
+        assert_eq!(kubectl_commands(Path::new("/k"), None).len(), 1);
     }
 }

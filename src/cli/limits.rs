@@ -114,8 +114,9 @@ impl LimitFlags {
         config: &Config,
         selected: impl Fn(Event) -> bool,
     ) {
-        run.verdict
-            .enforce(|system, redis| self.for_redis(system, redis, session, config, &selected));
+        run.verdict.enforce_limits(|system, redis| {
+            self.for_redis(system, redis, session, config, &selected)
+        });
 
         for (flag, limit) in self.given() {
             // `chosen_by` holds the arguments for repeating the run.
@@ -136,7 +137,7 @@ fn config_entries<'c>(
     config: &'c Config,
 ) -> Vec<&'c PathLimits> {
     let subject = session.subjects.all.iter().find(|subject| subject.system.name == system);
-    let representatives = subject.and_then(|subject| subject.sets.get());
+    let representatives = subject.and_then(|subject| subject.representatives.get());
     let mut workloads = representatives
         .map(|representatives| representatives.represented_workloads(redis))
         .unwrap_or_default();

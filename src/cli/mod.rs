@@ -138,7 +138,7 @@ pub fn main() -> ExitCode {
     if let Some(code) = hidden::run_internal_command() {
         return code;
     }
-    logging();
+    init_logging();
     open_files::raise();
 
     let run = || match parse(env::args_os()) {
@@ -150,7 +150,7 @@ pub fn main() -> ExitCode {
 
 /// The `main` of the process inside the node, which gets the same arguments and runs the command.
 fn main_in_node(arguments: Vec<OsString>) -> ExitCode {
-    logging();
+    init_logging();
 
     let command_line = iter::once(OsString::from("redis-conformance")).chain(arguments);
     let run = || match parse(command_line) {
@@ -167,7 +167,7 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<CliArguments, Exit
     CliArguments::try_parse_from(&arguments).map_err(|error| {
         // A test's fixture starts this program with the request `Serve`. Tell it that the request
         // was understood and the error is in another argument, so that it tries no other program.
-        if arguments.iter().any(|argument| RunRequest::Serve.is_written_as(argument)) {
+        if arguments.iter().any(|argument| RunRequest::Serve.matches_argument(argument)) {
             reply(&RunMessage::Accepted);
         }
         // The caller may be another version of this program. The reply lets it find that out.
@@ -218,7 +218,7 @@ impl CliArguments {
             CliCommand::Completions(completions) => {
                 completions.run().map(|()| Exit::Conformant.into())
             }
-            CliCommand::Man => completions::manual().map(|()| Exit::Conformant.into()),
+            CliCommand::Man => completions::print_man_page().map(|()| Exit::Conformant.into()),
         };
 
         match outcome {
@@ -260,9 +260,9 @@ impl CliArguments {
     /// Reports the problem to the user, and to the calling program if there is one.
     fn fail(&self, problem: &CommandError) -> Exit {
         if matches!(&self.command, CliCommand::Verify(verify) if verify.request.is_some()) {
-            reply_failed(&problem.causes());
+            reply_failed(&problem.message_with_causes());
         }
-        describe(problem)
+        print_problem(problem)
     }
 
     fn config(&self) -> Result<Config, CommandError> {
@@ -292,13 +292,13 @@ fn reply(message: &RunMessage) {
 }
 
 /// Prints the problem, and returns its exit code.
-fn describe(problem: &CommandError) -> Exit {
+fn print_problem(problem: &CommandError) -> Exit {
     print_error(&problem.describe());
     problem.exit
 }
 
 /// Sets up the debug output of this program: `REDIS_CONFORMANCE_LOG=debug`.
-fn logging() {
+fn init_logging() {
     let Some(levels) = env::var("REDIS_CONFORMANCE_LOG").ok().filter(|levels| !levels.is_empty())
     else {
         return;

@@ -119,7 +119,7 @@ impl Mutate {
         if !own_systems.is_empty() {
             // `check_targeted_names` checks these once the manifests are read.
             let wanted = self.mutants.iter().map(String::as_str);
-            available.extend(wanted.filter(|name| TargetedMutant::may_be_called(name)));
+            available.extend(wanted.filter(|name| TargetedMutant::is_possible_name(name)));
         }
 
         for wanted in self.mutants.iter().map(String::as_str) {
@@ -188,14 +188,14 @@ impl Mutate {
         print(&self.report(&run, took, arguments))?;
         print_error(&format!("evidence: {evidence}"));
         closed?;
-        Ok(if panics::any() { Exit::Bug } else { run.exit().exit })
+        Ok(if panics::has_panicked() { Exit::Bug } else { run.exit().exit })
     }
 
     /// Returns the selected mutants of the built-in systems and of the generic features, which
     /// apply to any manifests.
     fn select_mutants(&self, session: &RunSession, config: &Config) -> Vec<Trial> {
         let selection = self.what.selection();
-        let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| {
+        let mut trials = Trial::for_selected_mutants(BUILT_INS, &session.subjects.all, |mutant| {
             selection.includes_guarantee(mutant.guarantee) && self.selects(mutant)
         });
         trials.retain(|trial| !is_exempt(config, &trial.system, trial.mutant.guarantee));
@@ -214,7 +214,7 @@ impl Mutate {
         let mistakes: Vec<&GeneralMistake> =
             MISTAKES.iter().filter(|mistake| self.selects(&mistake.mutant)).collect();
         let names_targeted_mutant =
-            self.mutants.iter().any(|name| TargetedMutant::may_be_called(name));
+            self.mutants.iter().any(|name| TargetedMutant::is_possible_name(name));
         let has_mutants = !mistakes.is_empty() || names_targeted_mutant;
 
         let mut mistake_experiments = Vec::new();
@@ -228,14 +228,15 @@ impl Mutate {
             });
             cases.retain(|case| !is_exempt(config, &subject.system.name, &case.guarantee));
             if has_mutants && !cases.is_empty() {
-                mistake_experiments.push(self.challenge_for(session, subject, cases, &mistakes));
+                mistake_experiments
+                    .push(self.mistake_experiment_for(session, subject, cases, &mistakes));
             }
         }
         mistake_experiments
     }
 
     /// Combines the selected cases of one system with the mistakes and its targeted mutants.
-    fn challenge_for(
+    fn mistake_experiment_for(
         &self,
         session: &RunSession,
         subject: &Arc<Subject>,
@@ -280,7 +281,7 @@ impl Mutate {
         let unknown = self
             .mutants
             .iter()
-            .find(|name| TargetedMutant::may_be_called(name) && !known.contains(&name.as_str()));
+            .find(|name| TargetedMutant::is_possible_name(name) && !known.contains(&name.as_str()));
         match unknown {
             Some(name) => Err(CommandError::usage(format!(
                 "the selected guarantees have no mutant {name}; a run without --mutant lists \

@@ -20,10 +20,10 @@ use std::{
 };
 
 /// Where a backtrace goes: the run's evidence once there is one.
-static FOLDER: Mutex<Option<PathBuf>> = Mutex::new(None);
+static BACKTRACE_FOLDER: Mutex<Option<PathBuf>> = Mutex::new(None);
 
 /// Whether there was a panic, even if it was caught.
-static ANY: AtomicBool = AtomicBool::new(false);
+static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     /// Whether this thread runs only our code, and none of the user's steps.
@@ -47,13 +47,13 @@ fn is_ours(file: &str) -> bool {
 }
 
 /// Whether there was a panic in any thread.
-pub(super) fn any() -> bool {
-    ANY.load(Ordering::Relaxed)
+pub(super) fn has_panicked() -> bool {
+    HAS_PANICKED.load(Ordering::Relaxed)
 }
 
 /// Sets the folder to which backtraces are written.
-pub(super) fn keep_in(folder: PathBuf) {
-    *FOLDER.lock().unwrap_or_else(PoisonError::into_inner) = Some(folder);
+pub(super) fn set_backtrace_folder(folder: PathBuf) {
+    *BACKTRACE_FOLDER.lock().unwrap_or_else(PoisonError::into_inner) = Some(folder);
 }
 
 /// Runs `work`. Returns `None` if it panicked; the panic has then been reported.
@@ -74,7 +74,7 @@ fn report(panic: &PanicHookInfo<'_>) {
         return print_error(&format!("your code panicked at {location}"));
     }
 
-    ANY.store(true, Ordering::Relaxed);
+    HAS_PANICKED.store(true, Ordering::Relaxed);
     let message = panic.payload_as_str().unwrap_or("a panic without words");
     let arguments =
         without_values(env::args_os().map(|argument| argument.to_string_lossy().into_owned()));
@@ -84,8 +84,11 @@ fn report(panic: &PanicHookInfo<'_>) {
         Backtrace::force_capture()
     );
 
-    let folder =
-        FOLDER.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(env::temp_dir);
+    let folder = BACKTRACE_FOLDER
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone()
+        .unwrap_or_else(env::temp_dir);
     let path = folder.join(format!("redis-conformance-panic-{}.txt", process::id()));
 
     print_error(&format!("bug: {message} (at {location})"));
@@ -142,7 +145,7 @@ mod tests {
     #[test]
     fn a_panic_is_written_down() {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        keep_in(folder.path().to_path_buf());
+        set_backtrace_folder(folder.path().to_path_buf());
         assert_eq!(caught(|| 1), Some(1));
         assert_eq!(caught(|| -> u8 { panic!("the sky fell") }), None);
         let path = folder.path().join(format!("redis-conformance-panic-{}.txt", process::id()));

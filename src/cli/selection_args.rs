@@ -25,7 +25,7 @@ use std::{
 };
 
 /// The default of `--evidence`.
-pub(super) const EVIDENCE: &str = ".redis-conformance/evidence";
+pub(super) const DEFAULT_EVIDENCE_FOLDER: &str = ".redis-conformance/evidence";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct SelectionArgs {
@@ -75,7 +75,7 @@ pub(super) struct SelectionArgs {
     jobs: Option<u16>,
 
     /// Folder for logs and evidence.
-    #[arg(long, value_name = "DIR", default_value = EVIDENCE, overrides_with = "evidence", help_heading = headings::RUN)]
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_EVIDENCE_FOLDER, overrides_with = "evidence", help_heading = headings::RUN)]
     pub(super) evidence: PathBuf,
 
     // The remaining fields are not flags. Commands set them, and they are passed on to `Selection`.
@@ -108,7 +108,7 @@ fn parse_path<T: for<'a> From<&'a str>>(text: &str) -> Result<T, Infallible> {
 }
 
 /// Returns the default of `--jobs` for a target.
-pub(super) fn jobs(target_args: &TargetArgs) -> u16 {
+pub(super) fn default_jobs(target_args: &TargetArgs) -> u16 {
     let cores =
         available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX));
     match target_args.target.as_str() {
@@ -208,7 +208,7 @@ impl SelectionArgs {
     }
 
     pub(super) fn jobs(&self) -> usize {
-        self.jobs.unwrap_or_else(|| jobs(&self.place)).into()
+        self.jobs.unwrap_or_else(|| default_jobs(&self.place)).into()
     }
 
     /// Returns a copy that selects the current folder, if nothing was named and the config file has
@@ -258,7 +258,7 @@ impl SelectionArgs {
             trust,
         } = self.clone();
 
-        let mut charts = ChartSettings { rendered, ..charts.charts() };
+        let mut charts = ChartSettings { rendered_releases: rendered, ..charts.charts() };
         if target_args.context.is_none() && charts.release_namespace.is_none() {
             charts.release_namespace.clone_from(&target_args.namespace);
         }
@@ -266,7 +266,7 @@ impl SelectionArgs {
         Selection {
             names,
             manifests,
-            is_configured,
+            names_come_from_config: is_configured,
             is_one_deployment,
             with,
             guarantees,
@@ -277,7 +277,7 @@ impl SelectionArgs {
             is_local: target_args.is_local(),
             jobs,
             evidence,
-            old,
+            old_manifests: old,
             on_build_error,
             applications,
         }

@@ -15,20 +15,20 @@ use super::{
     target,
 };
 use crate::{
-    base::{host::pods::POLLED_LIMITS, root::BaseFolder, time::rfc3339},
+    base::{host::pods::POLLED_LIMITS_NOTE, root::BaseFolder, time::rfc3339},
     config_file::Config,
     manifest::LoadOptions,
     report::{
         Event, Purpose, RunReport, SystemOrigin,
         evidence::{Clock, EvidenceContents},
-        same_redis,
+        skipped_overlays_remark,
     },
     scenario::{
         case::{Case, NodeDemand, Provider, Rendered, operators},
         protocol::{Remark, RemarkKind, RunResults},
         run::{
-            Executor, KeptScenario, LimitsLookup, OnResult, Runner, ScenarioKeeper,
-            hiding_definitions, mark_untried,
+            Executor, KeptScenario, LimitsLookup, OnResult, Runner, ScenarioKeeper, mark_untried,
+            shadowing_definition_errors,
         },
         selection::Subjects,
         steps::own::rust_steps,
@@ -102,7 +102,7 @@ impl RunSession {
 
         let clock = Clock::start();
         let (id, store) = selection_args.open_evidence(EvidenceContents::Scenarios, clock)?;
-        panics::keep_in(store.folder().to_path_buf());
+        panics::set_backtrace_folder(store.folder().to_path_buf());
 
         let runtime =
             Builder::new_multi_thread().enable_all().on_thread_start(panics::claim_thread).build();
@@ -170,8 +170,9 @@ impl RunSession {
         self.subjects = subjects?;
 
         for subject in &self.subjects.all {
-            let definition_errors = hiding_definitions(&subject.system, subject.options.root())
-                .map_err(anyhow::Error::from)?;
+            let definition_errors =
+                shadowing_definition_errors(&subject.system, subject.options.root())
+                    .map_err(anyhow::Error::from)?;
             if let Some(error) = definition_errors.into_iter().next() {
                 return Err(anyhow::Error::from(error).into());
             }
@@ -182,7 +183,7 @@ impl RunSession {
                 return Err(anyhow::Error::new(error).into());
             }
 
-            subject.teach_secrets(self.runner.store.redactor());
+            subject.register_secrets(self.runner.store.redactor());
             if let Some(Err(error)) = self.wait_for(subject.old_manifests()) {
                 return Err(anyhow::Error::new(error)
                     .context("the manifests of --from cannot be read")
@@ -356,13 +357,13 @@ impl RunSession {
                 RemarkKind::FailedPull { image: replacement.image }
             }
             Some(_) => RemarkKind::StandIn,
-            None if remark == POLLED_LIMITS => RemarkKind::StandIn,
+            None if remark == POLLED_LIMITS_NOTE => RemarkKind::StandIn,
             None => RemarkKind::Note,
         }
     }
 
     /// Builds the description of the finished run, from which reports are made.
-    pub(super) fn run(
+    pub(super) fn run_report(
         &self,
         selection_args: &SelectionArgs,
         config: Option<&Path>,
@@ -380,7 +381,7 @@ impl RunSession {
             chosen_by: selection_args.selection().rerun_arguments(config),
             limited_by: selection_args.selection().guarantee_arguments(),
             unmeasured: None,
-            bug: panics::any(),
+            bug: panics::has_panicked(),
             verdict,
         }
     }
@@ -405,8 +406,9 @@ impl RunSession {
     /// Returns the redacted remarks on the systems, without duplicates.
     pub(super) fn remarks(&self) -> BTreeSet<String> {
         let Subjects { all, equivalent_overlays, remarks, .. } = &self.subjects;
-        let skipped_overlays =
-            equivalent_overlays.iter().filter_map(|(name, overlays)| same_redis(name, overlays));
+        let skipped_overlays = equivalent_overlays
+            .iter()
+            .filter_map(|(name, overlays)| skipped_overlays_remark(name, overlays));
         all.iter()
             .flat_map(|subject| subject.remarks())
             .chain(skipped_overlays)

@@ -7,7 +7,7 @@
 use super::CommandError;
 use crate::{
     manifest::Roles,
-    scenario::case::{Case, VARIANT, WAITS, expected_time},
+    scenario::case::{Case, VARIANT_TAG, WAITS_TAG, expected_time},
     targets::Manner,
     verdicts::ShardScope,
 };
@@ -55,7 +55,7 @@ impl fmt::Display for ShardNumber {
 }
 
 /// Returns the `--shard` flag that [`VARIABLE`] stands for. An empty variable counts as unset.
-pub(super) fn flag_of_variable() -> Result<Option<String>, CommandError> {
+pub(super) fn flag_from_environment() -> Result<Option<String>, CommandError> {
     let Some(value) = env::var_os(VARIABLE).filter(|value| !value.is_empty()) else {
         return Ok(None);
     };
@@ -85,7 +85,7 @@ pub(super) struct ShardSplit {
     numbers: BTreeMap<ShardUnit, usize>,
     /// A warning if this run could not read some manifests. A run that can read them splits
     /// differently.
-    pub(super) unread: Option<String>,
+    pub(super) unread_warning: Option<String>,
 }
 
 impl ShardSplit {
@@ -101,7 +101,7 @@ impl ShardSplit {
         for case in cases {
             let load = load_of(case).await;
             let [ordinary, variants] = loads.entry(unit(case)).or_default();
-            if case.is_tagged(VARIANT) {
+            if case.is_tagged(VARIANT_TAG) {
                 *variants += load;
             } else {
                 *ordinary += load;
@@ -110,13 +110,13 @@ impl ShardSplit {
             let warning = unread_warning(case).await;
             unread = unread.or(warning);
         }
-        Some(Self { shard, numbers: assign(loads, shard.count), unread })
+        Some(Self { shard, numbers: assign(loads, shard.count), unread_warning: unread })
     }
 
     /// Returns a split that gives everything to the first shard. It is for a run that has no case
     /// until an operator has created its objects.
     pub(super) fn all_in_the_first(shard: ShardNumber) -> Self {
-        Self { shard, numbers: BTreeMap::new(), unread: None }
+        Self { shard, numbers: BTreeMap::new(), unread_warning: None }
     }
 
     /// Removes the cases of the other shards, and returns them. The first shard gets the events
@@ -140,7 +140,7 @@ impl ShardSplit {
 
         let is_empty = self.shard.number != 1
             && !self.numbers.values().any(|number| *number == self.shard.number);
-        ShardScope { name: self.shard.to_string(), is_empty, elsewhere }
+        ShardScope { name: self.shard.to_string(), is_empty, events_of_other_shards: elsewhere }
     }
 }
 
@@ -176,7 +176,9 @@ async fn load_of(case: &Case) -> u128 {
         // A disruptive scenario has the cluster to itself.
         Manner::Disturbs => PODS_AT_ONCE,
         // `weight` counts the Redis and Sentinel pods. Scenarios that mostly wait add little load.
-        Manner::Changes if !case.is_tagged(WAITS) => case.subject.weight().await.min(PODS_AT_ONCE),
+        Manner::Changes if !case.is_tagged(WAITS_TAG) => {
+            case.subject.weight().await.min(PODS_AT_ONCE)
+        }
         _ => 1,
     };
     (expected_time(case).await.as_millis() * pods as u128).max(1)
@@ -240,7 +242,7 @@ mod tests {
 
         #[test]
         fn each_guarantee_is_whole_in_exactly_one_shard(
-            scenarios in vec((0..12_usize, prop::sample::select(&["", "long", "shared", "waits", "disruptive", VARIANT][..])), 1..30),
+            scenarios in vec((0..12_usize, prop::sample::select(&["", "long", "shared", "waits", "disruptive", VARIANT_TAG][..])), 1..30),
             count in 1..8_usize,
         ) {
             let cases: Vec<Case> = scenarios.iter().enumerate().map(|(number, (guarantee, tag))| case(*guarantee, number, tag)).collect();

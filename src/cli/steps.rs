@@ -10,7 +10,7 @@ use crate::{
     report::{Paint, Style},
     scenario::steps::{
         DocumentedStep,
-        codegen::PATTERNS,
+        codegen::PARAMETER_PATTERNS,
         documented_steps,
         own::rust_steps,
         words::{CUCUMBER_TYPES, GRAMMAR, ParameterType},
@@ -23,7 +23,7 @@ use std::{collections::BTreeSet, fmt::Write as _};
 
 const INDENT: &str = "      ";
 /// The topic under which the user's own steps are listed.
-const OWN: &str = "Your own steps";
+const OWN_TOPIC: &str = "Your own steps";
 
 /// List the steps for writing your own features.
 #[derive(Debug, Args)]
@@ -120,7 +120,7 @@ fn defined_in_features(arguments: &CliArguments) -> Vec<ListedStep> {
                 keywords: vec!["Given", "When", "Then"],
                 expression: definition.expression,
                 explanation: definition.explanation,
-                topic: OWN,
+                topic: OWN_TOPIC,
                 is_general: true,
             })),
             Err(error) => eprintln!("warning: the steps of {name} are not listed: {error}"),
@@ -135,7 +135,7 @@ fn defined_in_rust() -> impl Iterator<Item = ListedStep> {
         keywords: vec![step.keyword_name()],
         expression: step.expression.clone(),
         explanation: String::new(),
-        topic: OWN,
+        topic: OWN_TOPIC,
         is_general: true,
         place: format!("{}:{}", step.location.file(), step.location.line()),
     })
@@ -255,7 +255,7 @@ impl StepsArgs {
 
 /// Formats dimmed text that goes below a step or a parameter.
 fn detail(text: &str, style: &Style) -> String {
-    style.paint(Paint::Quiet, below(text, style.width))
+    style.paint(Paint::Quiet, wrap_indented(text, style.width))
 }
 
 fn as_json(steps: &[ListedStep]) -> Value {
@@ -284,7 +284,7 @@ fn as_typescript(steps: &[ListedStep]) -> String {
         "// Made by `redis-conformance steps --format cucumber`, for editors. Nothing runs \
          it.\n// @ts-nocheck\n\n",
     );
-    for (name, pattern) in PATTERNS.iter() {
+    for (name, pattern) in PARAMETER_PATTERNS.iter() {
         let _ = writeln!(text, "defineParameterType({{ name: '{name}', regexp: /{pattern}/ }});");
     }
     for step in steps {
@@ -312,7 +312,7 @@ fn spellings(expression: &str) -> BTreeSet<String> {
 }
 
 /// Wraps the text into indented lines no longer than `width`. Each line begins with a line break.
-fn below(text: &str, width: Option<usize>) -> String {
+fn wrap_indented(text: &str, width: Option<usize>) -> String {
     let mut lines = String::new();
     let mut free_columns = 0;
     for word in text.split(' ') {
@@ -337,8 +337,11 @@ mod tests {
     #[test]
     fn long_explanations_are_wrapped_to_the_terminal() {
         let text = "Waits until every Redis pod is ready.";
-        assert_eq!(below(text, None), format!("\n{INDENT}{text}"));
-        assert_eq!(below(text, Some(30)), "\n      Waits until every Redis\n      pod is ready.");
-        assert!(below(text, Some(30)).lines().all(|line| line.len() <= 30));
+        assert_eq!(wrap_indented(text, None), format!("\n{INDENT}{text}"));
+        assert_eq!(
+            wrap_indented(text, Some(30)),
+            "\n      Waits until every Redis\n      pod is ready."
+        );
+        assert!(wrap_indented(text, Some(30)).lines().all(|line| line.len() <= 30));
     }
 }

@@ -43,7 +43,7 @@ fn print_predictions(
 ) -> Result<(), CommandError> {
     let config = arguments.config()?;
     let requested =
-        Selection { old: None, ..selection_args.or_current_folder(&config).selection() };
+        Selection { old_manifests: None, ..selection_args.or_current_folder(&config).selection() };
     let (systems, other_names): (Vec<_>, Vec<_>) = requested
         .names(&config)?
         .into_iter()

@@ -202,7 +202,7 @@ impl Repository {
                     fs::remove_file(&copy)?;
                     left_out.push(LeftOut {
                         path,
-                        why: "is a link that leads out of the repository, and was not followed",
+                        reason: "is a link that leads out of the repository, and was not followed",
                     });
                 }
                 _ => {}
@@ -236,7 +236,7 @@ impl Repository {
         let has_commit = submodule.top.join(".git").exists() && submodule.commit(id).is_ok();
         if !has_commit {
             let why = "is a submodule that is not here: get it by `git submodule update --init`";
-            return Ok(vec![LeftOut { path, why }]);
+            return Ok(vec![LeftOut { path, reason: why }]);
         }
 
         let mut left_out = submodule.write(id, folder)?;
@@ -270,12 +270,12 @@ pub struct LeftOut {
     /// Its path, relative to the top of the repository.
     pub path: PathBuf,
     /// The end of a sentence that begins with the path.
-    why: &'static str,
+    reason: &'static str,
 }
 
 impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.path.display(), self.why)
+        write!(f, "{} {}", self.path.display(), self.reason)
     }
 }
 

@@ -79,7 +79,7 @@ impl Trial {
     /// subjects has.
     #[must_use]
     pub fn of(subjects: &[Arc<Subject>], selected: impl Fn(&Mutant) -> bool) -> Vec<Self> {
-        Self::among(BUILT_INS, subjects, selected)
+        Self::for_selected_mutants(BUILT_INS, subjects, selected)
     }
 }
 

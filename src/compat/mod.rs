@@ -50,7 +50,7 @@ pub mod servers {
     use std::process::ExitCode;
 
     /// The MCP servers.
-    pub const MCP_SERVER: &str = mcp::SERVER.program;
+    pub const MCP_SERVER: &str = mcp::MCP_SERVER.program;
     /// The object store that runs in place of MinIO.
     pub const OBJECT_STORE: &str = mcp::OBJECT_STORE.program;
     /// The dispatcher of jobs.
@@ -80,7 +80,7 @@ pub mod spec {
         // A constant cannot use iterators. `BUILT_INS.0` is the slice of systems.
         let mut index = 0;
         while index < all.len() {
-            all[index] = (BUILT_INS.0[index].name, BUILT_INS.0[index].entry);
+            all[index] = (BUILT_INS.0[index].name, BUILT_INS.0[index].entry_kustomization);
             index += 1;
         }
         all

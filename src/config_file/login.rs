@@ -1,6 +1,6 @@
 //! The `clients` section of the config file: logins that the manifests do not hold.
 
-use super::{ConfigError, existing};
+use super::{ConfigError, existing_path};
 use crate::base::root::BaseFolder;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -57,7 +57,7 @@ impl ClientConfig {
             ("key-file", key_file),
         ] {
             if let Some(path) = path {
-                *path = existing(folder, path, config_file, format!("clients.{key}"), root)?;
+                *path = existing_path(folder, path, config_file, format!("clients.{key}"), root)?;
             }
         }
         Ok(())

@@ -42,7 +42,9 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-pub(crate) use systems::{ManifestArguments, Systems, not_one_project, not_under_start};
+pub(crate) use systems::{
+    ManifestArguments, Systems, mixed_manifests_problem, not_started_message,
+};
 
 /// The file's name in the current folder.
 pub const FILE: &str = "redis-conformance.yaml";
@@ -294,7 +296,7 @@ impl Config {
 
     /// Returns the sections that change what the steps of a system do, as text. `gate` compares
     /// this text between two versions of the config file.
-    pub(crate) fn read_by_steps(&self, system: &str) -> String {
+    pub(crate) fn step_settings_text(&self, system: &str) -> String {
         format!("{:?} {:?}", self.systems.start.get(system), self.mcp)
     }
 
@@ -357,7 +359,7 @@ impl Config {
 
     /// The top of the Git repository that the file is in, or else its folder, as an absolute path.
     pub(crate) fn root(&self) -> PathBuf {
-        let folder = self.root_of_paths.real(&self.folder);
+        let folder = self.root_of_paths.canonicalize(&self.folder);
         folder
             .ancestors()
             .find(|ancestor| ancestor.join(".git").exists())
@@ -368,21 +370,21 @@ impl Config {
     /// Reads the named file, or else the one in the current folder. Without either, the
     /// configuration is empty.
     pub(crate) fn find(named: Option<&Path>, root: &BaseFolder) -> Result<Self, ConfigError> {
-        Self::find_before(named, None, root)
+        Self::find_with_unwritten_feature(named, None, root)
     }
 
     /// Like [`Self::find`], but the file may name `unwritten_feature`, a feature file that does not
     /// exist yet.
-    pub(crate) fn find_before(
+    pub(crate) fn find_with_unwritten_feature(
         named: Option<&Path>,
         unwritten_feature: Option<&Path>,
         root: &BaseFolder,
     ) -> Result<Self, ConfigError> {
         let default_file = Path::new(FILE);
         match named {
-            Some(path) => Self::read_before(path, unwritten_feature, root),
+            Some(path) => Self::read_with_unwritten_feature(path, unwritten_feature, root),
             None if default_file.under(root).exists() => {
-                Self::read_before(default_file, unwritten_feature, root)
+                Self::read_with_unwritten_feature(default_file, unwritten_feature, root)
             }
             None => Ok(Self { root_of_paths: root.clone(), ..Self::default() }),
         }
@@ -390,22 +392,22 @@ impl Config {
 
     /// Reads a file; its paths are relative to it.
     pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
-        Self::read_before(path, None, BaseFolder::CURRENT)
+        Self::read_with_unwritten_feature(path, None, BaseFolder::CURRENT)
     }
 
     /// Reads and checks a config file, and resolves its paths. `unwritten_feature` need not exist.
-    fn read_before(
+    fn read_with_unwritten_feature(
         path: &Path,
         unwritten_feature: Option<&Path>,
         root: &BaseFolder,
     ) -> Result<Self, ConfigError> {
-        let mut config = parse(&text_of(path, root)?, path)?;
+        let mut config = parse(&read_text(path, root)?, path)?;
         let folder = path.parent().unwrap_or(Path::new(""));
 
         for (image, program) in &mut config.images {
             // A bare name is looked up in PATH when it is started.
             if program.components().count() > 1 {
-                *program = existing(folder, program, path, format!("images.{image}"), root)?;
+                *program = existing_path(folder, program, path, format!("images.{image}"), root)?;
             }
         }
         for client in &mut config.clients {
@@ -413,7 +415,8 @@ impl Config {
         }
 
         for authority in &mut config.registries.authorities {
-            *authority = existing(folder, authority, path, "registries.authorities".into(), root)?;
+            *authority =
+                existing_path(folder, authority, path, "registries.authorities".into(), root)?;
         }
         config
             .registries
@@ -423,7 +426,7 @@ impl Config {
 
         config.systems.resolve(folder, path, unwritten_feature, root)?;
         for (manifests, limits) in std::mem::take(&mut config.limits) {
-            let manifests = existing(folder, &manifests, path, "limits".into(), root)?;
+            let manifests = existing_path(folder, &manifests, path, "limits".into(), root)?;
             config.limits.insert(manifests, limits);
         }
 
@@ -439,7 +442,7 @@ fn names_redis(name: &str, key: &ObjectKey) -> bool {
         .any(|name| login::names_workload(name, &key.kind, &key.namespace, &key.name))
 }
 
-fn text_of(path: &Path, root: &BaseFolder) -> Result<String, ConfigError> {
+fn read_text(path: &Path, root: &BaseFolder) -> Result<String, ConfigError> {
     let unreadable = |cause| ConfigError::Unreadable { path: path.to_path_buf(), cause };
     let length = fs::metadata(path.under(root)).map_err(unreadable)?.len();
     if length > MAX_FILE_SIZE {
@@ -476,7 +479,7 @@ fn invalid_file(error: &serde_saphyr::Error, path: &Path) -> ConfigError {
 }
 
 /// Joins `path` to `folder` and checks that it exists. The error names `config_file` and `key`.
-fn existing(
+fn existing_path(
     folder: &Path,
     path: &Path,
     config_file: &Path,

@@ -5,7 +5,7 @@
 //! form of a system's manifests that steps can name, and a document is a Markdown file that states
 //! the guarantees.
 
-use super::{ConfigError, Exemption, SystemPaths, existing};
+use super::{ConfigError, Exemption, SystemPaths, existing_path};
 use crate::{
     base::root::{BaseFolder, Under as _},
     manifest::{Place, compose::is_compose_file, is_chart_reference, normalize_path, plain_files},
@@ -285,7 +285,7 @@ impl Systems {
                 paths.features = feature.to_path_buf();
             } else {
                 let key = format!("systems.{name}.features");
-                paths.features = existing(folder, &paths.features, config_file, key, root)?;
+                paths.features = existing_path(folder, &paths.features, config_file, key, root)?;
             }
         }
         for place in self.built_in.values_mut() {
@@ -335,14 +335,14 @@ impl ManifestArguments {
             ("values", &mut self.values),
         ] {
             for path in paths.iter_mut().filter(|path| name != "manifests" || !is_remote(path)) {
-                *path = existing(folder, path, config_file, format!("{key}.{name}"), root)?;
+                *path = existing_path(folder, path, config_file, format!("{key}.{name}"), root)?;
             }
         }
 
         let invalid = |problem: String| {
             Err(ConfigError::Invalid { place: config_file.display().to_string(), problem })
         };
-        if let Some(problem) = not_one_project(&self.manifests, "`with`", root) {
+        if let Some(problem) = mixed_manifests_problem(&self.manifests, "`with`", root) {
             return invalid(format!("{key}.manifests: {problem}"));
         }
         // The message does not quote the entry, because it may hold a password.
@@ -357,7 +357,7 @@ impl ManifestArguments {
 
 /// Returns the reason why these paths cannot be the manifests of one system, or `None` if they can.
 /// `with_option` is the config key or the flag that the message suggests for further manifests.
-pub(crate) fn not_one_project(
+pub(crate) fn mixed_manifests_problem(
     paths: &[PathBuf],
     with_option: &str,
     root: &BaseFolder,
@@ -376,6 +376,6 @@ pub(crate) fn not_one_project(
 }
 
 /// The message for a step or a command that needs a workload which may not start.
-pub(crate) fn not_under_start(workload: &str) -> String {
+pub(crate) fn not_started_message(workload: &str) -> String {
     format!("{workload} is not started; add it to `start` of this system in the config file")
 }

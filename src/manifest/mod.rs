@@ -45,9 +45,9 @@ pub(crate) use redis::{
     loose_ends::{LooseEnd, LooseEndFinder},
     operator,
     redis_content::{RedisContent, has_redis_below},
-    relevant::left_alone,
+    relevant::describe_unrelated_objects,
     stand_in::{
-        certificates::TlsFile, configuration::take_known_values, provisioners::gives_disks,
+        certificates::TlsFile, configuration::take_known_values, provisioners::provisions_disks,
         references::WorkloadReference, secret_generators::SecretGenerator, values::words,
     },
     tags::FileCompatibility,
@@ -56,7 +56,7 @@ pub(crate) use redis::{
 pub(crate) use render::{
     build_repair::BuildRepair,
     compose, inputs,
-    kustomization::{folders_near, home_under},
+    kustomization::{folders_near, kustomize_root_under},
     options::LoadOptions,
     plan::plain_files,
     release::{

@@ -27,7 +27,7 @@ pub(crate) struct BuiltIn {
     pub(crate) id_prefix: &'static str,
     /// The kustomization that the system's document tells users to apply, relative to its
     /// manifests.
-    pub(crate) entry: &'static str,
+    pub(crate) entry_kustomization: &'static str,
     /// The files that its steps look for in and above the folder of its manifests.
     pub(crate) files: &'static [&'static str],
     /// The topics of its steps, with paths below `src/systems/`.
@@ -44,7 +44,7 @@ pub(crate) struct BuiltIn {
     pub(crate) tour: &'static [(&'static str, &'static str)],
     /// Selects the workloads that belong to the system even if their manifests do not mention
     /// Redis.
-    pub(crate) related: WorkloadSelector,
+    pub(crate) related_workloads: WorkloadSelector,
     /// Selects the workloads that are applied without pods, until one of its steps starts them.
     pub(crate) started_on_demand: WorkloadSelector,
     /// The Service ports of applications that find Redis without being configured for it.
@@ -87,7 +87,7 @@ impl BuiltIn {
         Self {
             name,
             id_prefix,
-            entry: ".",
+            entry_kustomization: ".",
             files: &[],
             topics: &[],
             servers: &[],
@@ -95,7 +95,7 @@ impl BuiltIn {
             mutants: &[],
             generic_mutants: GenericMutants::None,
             tour: &[],
-            related: |_, _| Vec::new(),
+            related_workloads: |_, _| Vec::new(),
             started_on_demand: |_, _| Vec::new(),
             client_ports: &[],
             client_metrics: None,
@@ -105,7 +105,7 @@ impl BuiltIn {
     /// Returns the path of the manifests that generic mutants change.
     pub(crate) fn generic_manifests(&self) -> String {
         if self.worker().is_some() {
-            format!("{}/{}", self.manifests_folder(), self.entry)
+            format!("{}/{}", self.manifests_folder(), self.entry_kustomization)
         } else {
             self.manifests_folder()
         }

@@ -14,12 +14,12 @@ use crate::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of lines that remain of a shortened list.
-const MOST_LINES: usize = 5;
+const MAX_LINES: usize = 5;
 
 /// Replaces the end of a long list with a count, unless `show_all` is set.
-pub(super) fn first_lines(mut lines: Vec<String>, show_all: bool) -> Vec<String> {
-    if !show_all && lines.len() > MOST_LINES + 1 {
-        let omitted = lines.split_off(MOST_LINES).len();
+pub(super) fn shorten_list(mut lines: Vec<String>, show_all: bool) -> Vec<String> {
+    if !show_all && lines.len() > MAX_LINES + 1 {
+        let omitted = lines.split_off(MAX_LINES).len();
         lines.push(format!("{omitted} more; the JSON report lists them"));
     }
     lines
@@ -74,7 +74,7 @@ pub(super) fn lines(redis: &Survivals<'_>) -> Vec<String> {
     let connections =
         by_connection.values().filter_map(|attempts| describe_connection(attempts)).collect();
     let show_all = false;
-    lines.extend(first_lines(connections, show_all));
+    lines.extend(shorten_list(connections, show_all));
     lines
 }
 

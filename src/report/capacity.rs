@@ -7,26 +7,26 @@
 use crate::{
     survival::{
         capacity::{format_duration, format_size},
-        events::Fills,
+        events::FilledResource,
     },
     verdicts::survival::{Capacity, Event, WhenFull},
 };
 
 /// Returns a line for each thing that was measured.
 pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
-    let data_size = format_size(capacity.full_bytes());
+    let data_size = format_size(capacity.full_data_set_bytes());
     let mut lines = Vec::new();
     match event.traits().fills {
-        Some(Fills::Memory) => {
-            lines.extend(when_full(capacity, "when it is full"));
-            lines.extend(memory(capacity));
+        Some(FilledResource::Memory) => {
+            lines.extend(describe_when_full(capacity, "when it is full"));
+            lines.extend(describe_peak_memory(capacity));
         }
-        Some(Fills::Volume) => {
-            lines.push(claim(capacity, &data_size));
-            lines.extend(when_full(capacity, "on a full volume"));
-            lines.extend(probes(capacity, "meanwhile"));
+        Some(FilledResource::Volume) => {
+            lines.push(describe_claim_size(capacity, &data_size));
+            lines.extend(describe_when_full(capacity, "on a full volume"));
+            lines.extend(describe_probes(capacity, "meanwhile"));
         }
-        Some(Fills::DataSet) => {
+        Some(FilledResource::DataSet) => {
             if let (Some(cpu), Some(grace)) = (capacity.save_cpu_ms, capacity.grace_ms) {
                 lines.push(format!(
                     "saving {data_size} takes {} of CPU time; the grace period is {}",
@@ -40,7 +40,7 @@ pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
                     format_duration(cpu)
                 ));
             }
-            lines.extend(probes(capacity, "while it loads"));
+            lines.extend(describe_probes(capacity, "while it loads"));
         }
         // The event fills nothing. It may have dropped data that was not yet synced to disk.
         None => match capacity.dropped_bytes {
@@ -61,7 +61,7 @@ pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
 
 /// Describes how Redis behaves at the limit, or returns `None` if that is unknown. `when` begins
 /// the sentence, such as `on a full volume`.
-fn when_full(capacity: &Capacity, when: &str) -> Option<String> {
+fn describe_when_full(capacity: &Capacity, when: &str) -> Option<String> {
     let mut actions: Vec<String> = Vec::new();
     match capacity.when_full? {
         WhenFull::Evicts => actions.push("evicts keys".into()),
@@ -86,7 +86,7 @@ fn when_full(capacity: &Capacity, when: &str) -> Option<String> {
 }
 
 /// Describes the peak memory use, or returns `None` if it was not measured.
-fn memory(capacity: &Capacity) -> Option<String> {
+fn describe_peak_memory(capacity: &Capacity) -> Option<String> {
     let peak = format_size(capacity.peak_memory_bytes?);
     let at_least = if capacity.exit.is_some() { "at least " } else { "" };
     let limit = match capacity.memory_limit_bytes {
@@ -101,16 +101,18 @@ fn memory(capacity: &Capacity) -> Option<String> {
 }
 
 /// Says whether the data fits the PersistentVolumeClaim. `data_size` is already formatted.
-fn claim(capacity: &Capacity, data_size: &str) -> String {
+fn describe_claim_size(capacity: &Capacity, data_size: &str) -> String {
     match (capacity.claim_bytes, capacity.peak_disk_bytes) {
-        (Some(claim), Some(peak)) => {
+        (Some(describe_claim_size), Some(peak)) => {
             format!(
                 "{data_size} of data and its rewrite take {} of {}",
                 format_size(peak),
-                format_size(claim)
+                format_size(describe_claim_size)
             )
         }
-        (Some(claim), None) => format!("the claim of {} is TOO SMALL", format_size(claim)),
+        (Some(describe_claim_size), None) => {
+            format!("the claim of {} is TOO SMALL", format_size(describe_claim_size))
+        }
         (None, _) => "the volume's size was not tested: that needs a claim, and maxmemory or \
                       --data-size"
             .into(),
@@ -119,7 +121,7 @@ fn claim(capacity: &Capacity, data_size: &str) -> String {
 
 /// Says which of the container's probes pass, or returns `None` if no probe's result is known.
 /// `when` begins the sentence, such as `while it loads`.
-fn probes(capacity: &Capacity, when: &str) -> Option<String> {
+fn describe_probes(capacity: &Capacity, when: &str) -> Option<String> {
     let mut results = Vec::new();
     for probe in &capacity.probes {
         if let Some(passes) = probe.passes {

@@ -15,7 +15,7 @@ use crate::verdicts::{
 pub(super) use crate::verdicts::{CauseKey, mask_numbered_words, step_and_message};
 
 /// The number of ids that a shortened list of guarantees names.
-const NAMED: usize = 3;
+const MAX_NAMED_IDS: usize = 3;
 
 /// One cause for which scenarios did not pass, with the guarantees that it concerns.
 #[derive(Debug)]
@@ -146,10 +146,10 @@ impl Reason<'_, '_> {
 pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
     let ids = sorted_ids(guarantees);
     // One more id is no longer than "and 1 more".
-    if ids.len() <= NAMED + 1 {
+    if ids.len() <= MAX_NAMED_IDS + 1 {
         ids.join(", ")
     } else {
-        format!("{} and {} more", ids[..NAMED].join(", "), ids.len() - NAMED)
+        format!("{} and {} more", ids[..MAX_NAMED_IDS].join(", "), ids.len() - MAX_NAMED_IDS)
     }
 }
 

@@ -5,7 +5,9 @@
 //! deployment that this tool ships for a built-in system. The section "Not asked" lists the members
 //! that a step left out when it queried the servers.
 
-use crate::verdicts::{DEPARTS, Guarantee, Outcome, REFUTED, ScenarioResult, Verdict};
+use crate::verdicts::{
+    DEPARTURE_PREFIX, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Verdict,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sentences with the guarantees that they are about.
@@ -16,7 +18,7 @@ pub(super) fn sections<'g, 'v>(
     guarantees: &'g [Guarantee<'v>],
 ) -> impl Iterator<Item = (&'static str, Lines<'g, 'v>)> {
     [
-        ("Not asked", by_sentence(guarantees, |scenario| scenario.not_asked().collect())),
+        ("Not asked", by_sentence(guarantees, |scenario| scenario.not_asked_reasons().collect())),
         ("Assumed", by_sentence(guarantees, |scenario| scenario.assumption_reasons().collect())),
         ("Retried: the first attempt gave no verdict", by_sentence(guarantees, retry_reasons)),
         ("Where the document is wrong", refuted_claims(guarantees)),
@@ -39,7 +41,8 @@ fn refuted_claims<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Lines<'g, 'v> {
     let mut lines = Lines::new();
     for guarantee in guarantees {
         let notes = guarantee.scenarios.iter().copied().flat_map(|scenario| &scenario.notes);
-        let claims: BTreeSet<&str> = notes.filter_map(|note| note.strip_prefix(REFUTED)).collect();
+        let claims: BTreeSet<&str> =
+            notes.filter_map(|note| note.strip_prefix(REFUTED_PREFIX)).collect();
         for claim in claims {
             lines.push((vec![guarantee], claim));
         }
@@ -59,17 +62,17 @@ fn example_servers(scenario: &ScenarioResult) -> Vec<&str> {
 
 /// Returns the notes on where our example departs from its document.
 pub(super) fn departures(scenario: &ScenarioResult) -> Vec<&str> {
-    scenario.notes.iter().filter_map(|note| note.strip_prefix(DEPARTS)).collect()
+    scenario.notes.iter().filter_map(|note| note.strip_prefix(DEPARTURE_PREFIX)).collect()
 }
 
 /// Returns an extra section for a verbose report, with the assumptions that are shown nowhere else.
 /// Returns `None` if there are none. `remarks` are the sentences that the report already prints
 /// about the run as a whole.
-pub(super) fn other_records<'g, 'v>(
+pub(super) fn other_assumptions<'g, 'v>(
     guarantees: &'g [Guarantee<'v>],
     remarks: &[String],
 ) -> Option<(&'static str, Lines<'g, 'v>)> {
-    let mut lines = by_sentence(guarantees, unnamed_records);
+    let mut lines = by_sentence(guarantees, unlisted_assumptions);
     lines.retain(|(_, text)| remarks.iter().all(|remark| remark != text));
     if lines.is_empty() {
         return None;
@@ -78,8 +81,9 @@ pub(super) fn other_records<'g, 'v>(
 }
 
 /// Returns the assumptions that neither "Assumed" nor "Not asked" lists.
-fn unnamed_records(scenario: &ScenarioResult) -> Vec<&str> {
-    let listed: Vec<&str> = scenario.assumption_reasons().chain(scenario.not_asked()).collect();
+fn unlisted_assumptions(scenario: &ScenarioResult) -> Vec<&str> {
+    let listed: Vec<&str> =
+        scenario.assumption_reasons().chain(scenario.not_asked_reasons()).collect();
     let texts = scenario.assumed.iter().map(|record| record.text.as_str());
     texts.filter(|text| !listed.contains(text)).collect()
 }
@@ -109,7 +113,7 @@ pub(super) fn log(verdict: &Verdict, scenario: &ScenarioResult) -> Vec<String> {
         lines.push(format!("retried: {why}"));
     }
     lines.extend(scenario.qualifier_phrases());
-    lines.extend(scenario.not_asked().map(str::to_owned));
+    lines.extend(scenario.not_asked_reasons().map(str::to_owned));
     if let Some(survival) = scenario.survival.as_deref() {
         lines.extend(super::survival::details(survival));
     }

@@ -21,7 +21,7 @@ use std::{
 };
 
 /// Words that a viewer may not know, explained where they first occur.
-const WORDS: [(&str, &str); 18] = [
+const GLOSSARY: [(&str, &str); 18] = [
     ("redis", "Redis is the program that stores the data."),
     ("manifests", "Manifests are the files that describe how the system runs."),
     ("clients", "The clients are test programs that write to Redis."),
@@ -49,9 +49,9 @@ const WORDS: [(&str, &str); 18] = [
     ("node", "A node is one machine of the cluster."),
 ];
 /// The number of bars in the chart of the clients' writes.
-const BARS: usize = 32;
+const BAR_COUNT: usize = 32;
 /// The time that one bar covers.
-const BAR: Duration = Duration::from_millis(250);
+const BAR_DURATION: Duration = Duration::from_millis(250);
 const BARS_PER_SECOND: usize = 4;
 /// The width of the frame if that of the terminal is unknown.
 const DEFAULT_WIDTH: usize = 80;
@@ -59,7 +59,7 @@ const DEFAULT_WIDTH: usize = 80;
 /// The progress display of a demo, which explains each step in plain words.
 pub struct Narrator {
     style: Style,
-    /// The entries of [`WORDS`] that have been explained.
+    /// The entries of [`GLOSSARY`] that have been explained.
     explained: Vec<&'static str>,
     /// Whether the current step injects a fault.
     step_is_fault: bool,
@@ -77,7 +77,7 @@ struct Clients {
     /// The acknowledged writes in each interval of the chart, oldest first.
     bars: VecDeque<u64>,
     /// When the interval of the last bar began.
-    began: Option<Instant>,
+    last_bar_start: Option<Instant>,
     /// The total of acknowledged writes.
     acknowledged: u64,
     /// The total of failed writes.
@@ -105,7 +105,7 @@ impl Narrator {
     fn explain(&mut self, indent: &str, text: &str) -> Vec<String> {
         let text = text.to_lowercase();
         let mut lines = Vec::new();
-        for (word, meaning) in WORDS {
+        for (word, meaning) in GLOSSARY {
             if text.contains(word) && !self.explained.contains(&word) {
                 self.explained.push(word);
                 lines.extend(self.style.paragraph(indent, Some(Paint::Quiet), meaning));
@@ -321,7 +321,7 @@ impl Screen for Narrator {
             let elapsed = format!("{} s", now.saturating_duration_since(*started_at).as_secs());
             lines.push(format!("  … {text}  {}", self.style.paint(Paint::Quiet, elapsed)));
         }
-        if let Some(chart) = self.clients.line(now) {
+        if let Some(chart) = self.clients.chart_line(now) {
             lines.push(self.style.paint(Paint::Quiet, format!("      {chart}")));
         }
         for (text, speed) in self.pulls.lines(now) {
@@ -365,28 +365,29 @@ impl Clients {
 
     /// Adds an empty bar for each interval that has begun, and drops the oldest bars.
     fn advance_to(&mut self, now: Instant) {
-        let mut bar_start = *self.began.get_or_insert(now);
-        while self.bars.is_empty() || now.saturating_duration_since(bar_start) >= BAR {
+        let mut bar_start = *self.last_bar_start.get_or_insert(now);
+        while self.bars.is_empty() || now.saturating_duration_since(bar_start) >= BAR_DURATION {
             if !self.bars.is_empty() {
-                bar_start += BAR;
+                bar_start += BAR_DURATION;
             }
             self.bars.push_back(0);
-            if self.bars.len() > BARS {
+            if self.bars.len() > BAR_COUNT {
                 self.bars.pop_front();
             }
         }
-        self.began = Some(bar_start);
+        self.last_bar_start = Some(bar_start);
     }
 
     /// Returns the chart of the last seconds and the current rate, or `None` if no writes have
     /// been reported yet.
-    fn line(&self, now: Instant) -> Option<String> {
+    fn chart_line(&self, now: Instant) -> Option<String> {
         const HEIGHTS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
         const TOP_LEVEL: u64 = 7;
 
-        let began = self.began?;
+        let began = self.last_bar_start?;
         // Advance a copy, so that the chart moves on while no writes are reported.
-        let mut current = Self { bars: self.bars.clone(), began: Some(began), ..Self::default() };
+        let mut current =
+            Self { bars: self.bars.clone(), last_bar_start: Some(began), ..Self::default() };
         current.advance_to(now);
         let mut bars = current.bars;
         // The last bar is still growing.
@@ -477,7 +478,7 @@ mod tests {
     #[test]
     fn the_picture_shows_what_clients_write_and_an_outage_is_flat() {
         let (mut narrator, now) = scene();
-        let later = |quarters: u32| now + BAR * quarters;
+        let later = |quarters: u32| now + BAR_DURATION * quarters;
         for quarter in 0..8 {
             wrote(&mut narrator, u64::from(quarter + 1) * 50, 0, later(quarter));
         }

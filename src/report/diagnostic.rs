@@ -17,7 +17,7 @@ use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use std::collections::BTreeSet;
 
 /// Up to this many further locations get a line each. More than that share a paragraph.
-const MOST_LINES: usize = 3;
+const MAX_LOCATION_LINES: usize = 3;
 /// The indentation of everything below a heading.
 const INDENT: usize = 4;
 /// The column at which the text of a named row begins.
@@ -165,7 +165,7 @@ pub(super) fn body(
 
     let other_locations = group.other_locations();
     if !other_locations.is_empty() {
-        let separator = if other_locations.len() > MOST_LINES { ", " } else { "\n" };
+        let separator = if other_locations.len() > MAX_LOCATION_LINES { ", " } else { "\n" };
         lines.push(named_row(reported, "also", &other_locations.join(separator), style));
     }
 

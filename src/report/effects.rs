@@ -12,10 +12,10 @@ use crate::verdicts::{
 use std::time::Duration;
 
 /// With more faults than this, only the first is named and the rest are counted.
-const MOST_FAULTS: usize = 3;
+const MAX_NAMED_FAULTS: usize = 3;
 
 /// Formats a duration briefly: `250 ms`, `3 s`, `14.2 s`.
-pub(super) fn short(time: Duration) -> String {
+pub(super) fn brief_duration(time: Duration) -> String {
     match time.as_millis() {
         millis if millis < 1000 => format!("{millis} ms"),
         millis if millis % 1000 == 0 && millis < 100_000 => format!("{} s", millis / 1000),
@@ -27,8 +27,8 @@ pub(super) fn short(time: Duration) -> String {
 pub(super) fn since_fault(history: &History, at: Duration) -> String {
     match at.checked_sub(history.fault()) {
         Some(Duration::ZERO) => "0".into(),
-        Some(after) => short(after),
-        None => format!("\u{2212}{}", short(history.fault().saturating_sub(at))),
+        Some(after) => brief_duration(after),
+        None => format!("\u{2212}{}", brief_duration(history.fault().saturating_sub(at))),
     }
 }
 
@@ -50,7 +50,7 @@ pub(super) fn all(history: &History) -> Vec<String> {
             "two masters: {} and {} both take writes for {}",
             two_masters.servers[0],
             two_masters.servers[1],
-            short(two_masters.span.time())
+            brief_duration(two_masters.span.time())
         ));
     }
     effects.extend(history.contents.iter().map(before_and_after));
@@ -77,7 +77,7 @@ fn faults(history: &History) -> Option<String> {
         .filter(|event| event.kind == EventKind::Fault)
         .map(|event| event.what.as_str())
         .collect();
-    if faults.len() > MOST_FAULTS {
+    if faults.len() > MAX_NAMED_FAULTS {
         let others = plural(faults.len() - 1, "more fault");
         return Some(format!("{}, and {others} follow", faults[0]));
     }
@@ -98,11 +98,11 @@ fn failover(history: &History) -> Option<String> {
         earlier.iter().rfind(|event| event.kind == EventKind::Healed && event.at > fault.at);
 
     let Some(healed) = healed else {
-        let delay = short(master_switch.at.saturating_sub(fault.at));
+        let delay = brief_duration(master_switch.at.saturating_sub(fault.at));
         return Some(format!("the Sentinels fail over after {delay}"));
     };
-    let waited = short(healed.at.saturating_sub(fault.at));
-    let delay = short(master_switch.at.saturating_sub(healed.at));
+    let waited = brief_duration(healed.at.saturating_sub(fault.at));
+    let delay = brief_duration(master_switch.at.saturating_sub(healed.at));
     Some(format!(
         "there is no failover for {waited}, until {}; it follows {delay} later",
         healed.what
@@ -125,10 +125,12 @@ fn outage(history: &History) -> Option<String> {
     }
 
     let limit = match &history.limit {
-        Some(limit) => format!(" (limit: {}, from {})", short(limit.span.time()), limit.by),
+        Some(limit) => {
+            format!(" (limit: {}, from {})", brief_duration(limit.span.time()), limit.by)
+        }
         None => String::new(),
     };
-    Some(format!("clients are without Redis for {}{limit}", short(outage.span.time())))
+    Some(format!("clients are without Redis for {}{limit}", brief_duration(outage.span.time())))
 }
 
 /// Says how many acknowledged writes were lost, or returns `None` if no client wrote.

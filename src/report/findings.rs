@@ -17,7 +17,7 @@ use super::{
 use crate::{
     manifest::{Place, normalize_path},
     verdicts::{
-        Reported, SURVIVAL, ScenarioResult, Standing,
+        Reported, SURVIVAL_RULE_ID, ScenarioResult, Standing,
         change::{Change, Turn},
         finding::Severity,
     },
@@ -84,10 +84,10 @@ fn annotate_findings(
         // of its own, under the general rule for losses.
         let fails_run = fails(index);
         let is_failing_warning =
-            fails_run && finding.severity == Severity::Warning && finding.id != SURVIVAL;
+            fails_run && finding.severity == Severity::Warning && finding.id != SURVIVAL_RULE_ID;
         if is_failing_warning {
             let first_line = text.lines().next().unwrap_or_default();
-            let mut failure = new_annotation(SURVIVAL, &title, first_line, place, system);
+            let mut failure = new_annotation(SURVIVAL_RULE_ID, &title, first_line, place, system);
             failure.is_error = true;
             failure.identity = format!("{} {identity}", finding.id);
             annotations.push(failure);
@@ -149,7 +149,7 @@ pub(super) fn annotate_run(run: &RunReport) -> Vec<CiAnnotation> {
 
     // If the run tested only guarantees, an error that belongs to one is annotated with that
     // guarantee below.
-    let has_survival_results = run.verdict.rows().next().is_some();
+    let has_survival_results = run.verdict.event_and_worker_results().next().is_some();
     if !has_survival_results {
         annotations.retain(|annotation| !annotation.is_error);
         annotations.extend(annotate_findings(
@@ -176,7 +176,7 @@ pub(super) fn annotate_run(run: &RunReport) -> Vec<CiAnnotation> {
     }
 
     // A scenario that passed only without a crashing container still fails the run.
-    if let Some((scenario, cause)) = run.verdict.bypassed_fault() {
+    if let Some((scenario, cause)) = run.verdict.bypassed_crash() {
         let annotation = new_annotation(
             &scenario.guarantee,
             &scenario_headline(&problems, scenario),
@@ -210,8 +210,8 @@ fn causes_of_required_losses(run: &RunReport, findings: &[Reported]) -> Vec<usiz
     let survivals = run.verdict.survivals();
     let mut indices = Vec::new();
     for (event, result) in survivals.iter().flat_map(|redis| &redis.results) {
-        if run.required.contains(event) && result.worst.loses() {
-            indices.extend(result.explained_by(findings));
+        if run.required.contains(event) && result.worst.fails_requirement() {
+            indices.extend(result.relevant_finding_indices(findings));
         }
     }
     indices
@@ -329,7 +329,8 @@ fn annotate_changes(compared: &Compared, changes: &[&Change]) -> CiAnnotation {
         super::change::describe_change(&compared.changes, first)
     );
     let title = title_of_turn(first.turn);
-    let annotation = new_annotation(SURVIVAL, title, &text, first.place.as_ref(), &first.system);
+    let annotation =
+        new_annotation(SURVIVAL_RULE_ID, title, &text, first.place.as_ref(), &first.system);
     CiAnnotation { is_error: first.turn.fails(compared.strict), ..annotation }
 }
 

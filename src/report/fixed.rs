@@ -16,7 +16,7 @@ pub(crate) struct FixReport {
     /// The findings that still fail the run.
     pub(crate) unfixed: Vec<Reported>,
     /// The reason why each remaining finding has no fix.
-    pub(crate) dropped: Vec<NotFixed>,
+    pub(crate) not_fixed: Vec<NotFixed>,
     /// All applied fixes as a unified diff, without secrets.
     pub(crate) diff: String,
     /// The verdict and the exit status of the run before the fixes, then those of the run after
@@ -70,7 +70,7 @@ pub(super) fn text(fix_report: &FixReport, style: &Style) -> String {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Not fixed"));
         out.push_str(&diagnostic::all(&fix_report.unfixed, style));
     }
-    for dropped in &fix_report.dropped {
+    for dropped in &fix_report.not_fixed {
         write_not_fixed(&mut out, dropped, &fix_report.unfixed);
     }
 
@@ -213,7 +213,7 @@ fn as_json(fix_report: &FixReport, _: &Style) -> String {
         "exit": after["exit"],
         "fixes": fix_report.fixes,
         "unfixed": fix_report.unfixed,
-        "not_fixed": fix_report.dropped,
+        "not_fixed": fix_report.not_fixed,
         "diff": fix_report.diff,
         "written": fix_report.written,
         "before": before,

@@ -54,14 +54,14 @@ pub(super) fn render(run: &RunReport, coverage: &[Coverage]) -> String {
     if !coverage.is_empty() {
         report["documents"] = super::coverage::json(coverage);
     }
-    let not_run = run.not_run();
+    let not_run = run.events_not_run();
     if !not_run.is_empty() {
         report["not_run"] = json!(not_run);
     }
 
     // Add what the serialized types lack. A guarantee is blocked if it failed only by faults that
     // it is not about. Its qualifiers are caveats, such as `without the container stats`.
-    report["counts"]["blocked"] = verdict.blocked().into();
+    report["counts"]["blocked"] = verdict.blocked_count().into();
     for (index, guarantee) in verdict.guarantees().iter().enumerate() {
         let qualifiers = guarantee.qualifiers();
         if !qualifiers.is_empty() {

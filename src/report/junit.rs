@@ -198,7 +198,7 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
 fn required_loss<'s>(scenario: &'s ScenarioResult, required: &[Event]) -> Option<&'s Survival> {
     let survival = scenario.survival.as_deref()?;
     let is_required = required.contains(&survival.event);
-    if is_required && scenario.outcome == Outcome::Passed && survival.loses() {
+    if is_required && scenario.outcome == Outcome::Passed && survival.fails_requirement() {
         Some(survival)
     } else {
         None
@@ -244,35 +244,45 @@ fn scenario_status(
                 return Status::success();
             };
             let message = format!("--require {}: {}", survival.event, describe_survival(survival));
-            explain(Status::non_success(Failure), "lost", &message, details(scenario, "", &message))
+            with_explanation(
+                Status::non_success(Failure),
+                "lost",
+                &message,
+                details(scenario, "", &message),
+            )
         }
         Outcome::Failed { step, message } => {
             let headline = scenario_headline(scenario, problems);
             let description = details(scenario, step, message);
             let status = Status::non_success(Failure);
             if scenario.is_blocked() {
-                explain(status, "blocked", &format!("blocked: {headline}"), description)
+                with_explanation(status, "blocked", &format!("blocked: {headline}"), description)
             } else {
-                explain(status, "violated", &headline, description)
+                with_explanation(status, "violated", &headline, description)
             }
         }
         Outcome::Broken { step, message } => {
             let headline = scenario_headline(scenario, problems);
             let description = details(scenario, step, message);
-            explain(Status::non_success(Error), "broken", &headline, description)
+            with_explanation(Status::non_success(Error), "broken", &headline, description)
         }
         Outcome::Unsupported { capability, reason } => {
             let message = format!("not tested: {capability}");
-            explain(Status::skipped(), "not-proven-here", &message, details(scenario, "", reason))
+            with_explanation(
+                Status::skipped(),
+                "not-proven-here",
+                &message,
+                details(scenario, "", reason),
+            )
         }
         Outcome::Skipped { reason } => {
-            explain(Status::skipped(), "left-out", reason, details(scenario, "", reason))
+            with_explanation(Status::skipped(), "left-out", reason, details(scenario, "", reason))
         }
     }
 }
 
 /// Adds a type, the first line of `message` and a description to a status.
-fn explain(mut status: Status, kind: &str, message: &str, description: String) -> Status {
+fn with_explanation(mut status: Status, kind: &str, message: &str, description: String) -> Status {
     let first_line = message.lines().next().unwrap_or_default();
     status.set_type(kind).set_message(first_line).set_description(description);
     status

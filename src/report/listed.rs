@@ -1,7 +1,7 @@
 //! Renders the result of the `list` command: the deployments with a Redis that were found in the
 //! user's files. The report of `check` describes a deployment in the same way.
 
-use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME};
+use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME_REDIS_IN};
 use crate::{
     base::redact::Redactor,
     config_file::Config,
@@ -52,7 +52,9 @@ impl ListedDeployment {
 
     /// Describes a deployment. `options` are appended to the deployment's `verify` command.
     fn with_options(deployment: &DiscoveredDeployment, options: &[String]) -> Self {
-        let DiscoveredDeployment { name, candidate, loaded, redis, same, .. } = deployment;
+        let DiscoveredDeployment {
+            name, candidate, loaded, redis, equivalent_overlays: same, ..
+        } = deployment;
         let untested = match loaded {
             Ok((_, releases)) => releases
                 .untested
@@ -96,7 +98,7 @@ impl ListedDeployment {
             if let Some(workload) = index.get(&redis.server.id.workload)
                 && let Some(purpose) = config.usage(applications, redis).purpose
             {
-                self.uses.push(redactor.text(&format!("{} is {purpose}", workload.subject())));
+                self.uses.push(redactor.text(&format!("{} is {purpose}", workload.report_name())));
             }
         }
         // `Named` means that the name of a file, folder or profile shows the purpose.
@@ -104,7 +106,7 @@ impl ListedDeployment {
             if let Some(workload) = index.get(&redis.server.id.workload)
                 && workload.development() == Some(Development::Named)
             {
-                self.uses.push(format!("{} is for development or tests", workload.subject()));
+                self.uses.push(format!("{} is for development or tests", workload.report_name()));
             }
         }
 
@@ -138,12 +140,15 @@ impl ListedDeployment {
 
 /// Returns a sentence that names the `overlays` that did not run, because they render the same
 /// Redis as the deployment `name`. Returns `None` if there are none.
-pub(crate) fn same_redis(name: &str, overlays: &[DeploymentCandidate]) -> Option<String> {
+pub(crate) fn skipped_overlays_remark(
+    name: &str,
+    overlays: &[DeploymentCandidate],
+) -> Option<String> {
     if overlays.is_empty() {
         return None;
     }
     let names: Vec<String> = overlays.iter().map(DeploymentCandidate::name).collect();
-    Some(format!("{name} {SAME} {}", names.join(", ")))
+    Some(format!("{name} {SAME_REDIS_IN} {}", names.join(", ")))
 }
 
 /// The result of `list`: the deployments with a Redis, and a line for each path without one.

@@ -75,7 +75,7 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
     messages.push(json!({ "testRunStarted": { "timestamp": timestamp(run_began) } }));
     messages.extend(cases.iter().copied().map(test_case));
     for case in cases {
-        messages.extend(execution(run, case, run_began));
+        messages.extend(execution_messages(run, case, run_began));
     }
     messages.push(run_finished(run, run_began));
 
@@ -209,7 +209,7 @@ fn gherkin_scenario(case: &MessageCase<'_>) -> Value {
             "id": format!("{id}/{number}"),
             "location": location(scenario, number + 1),
             "keyword": format!("{} ", step.keyword),
-            "keywordType": kind(step.keyword),
+            "keywordType": keyword_type(step.keyword),
             "text": step.text,
         }));
     }
@@ -233,7 +233,11 @@ fn location(scenario: &ScenarioResult, lines_below: usize) -> Value {
 
 /// Returns the messages from the start of a scenario to its end. The scenario's log is attached to
 /// its last step.
-fn execution(run: &RunReport, case: &MessageCase<'_>, run_began: SystemTime) -> Vec<Value> {
+fn execution_messages(
+    run: &RunReport,
+    case: &MessageCase<'_>,
+    run_began: SystemTime,
+) -> Vec<Value> {
     let MessageCase { id, scenario, steps } = case;
     let log = super::caveats::log(&run.verdict, scenario);
     let started_id = format!("{id}/try");
@@ -306,8 +310,8 @@ fn steps(scenario: &ScenarioResult) -> Vec<MessageStep<'_>> {
     let mut step_kind = "Unknown";
     for step in &scenario.steps {
         let (keyword, text) = step.text.split_once(' ').unwrap_or(("*", &step.text));
-        if kind(keyword) != "Conjunction" {
-            step_kind = kind(keyword);
+        if keyword_type(keyword) != "Conjunction" {
+            step_kind = keyword_type(keyword);
         }
         steps.push(MessageStep::passed(keyword, step_kind, text, step.took));
     }
@@ -335,7 +339,7 @@ fn steps(scenario: &ScenarioResult) -> Vec<MessageStep<'_>> {
 }
 
 /// Returns Gherkin's `keywordType` for a keyword.
-fn kind(keyword: &str) -> &'static str {
+fn keyword_type(keyword: &str) -> &'static str {
     match keyword {
         "Given" => "Context",
         "When" => "Action",

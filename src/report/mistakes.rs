@@ -14,7 +14,9 @@ use super::{
 };
 use crate::verdicts::{
     Standing, Verdict,
-    mistakes::{Challenged, MistakeFate, MistakeResult, Mistakes, MutationScope, Proof, Reaction},
+    mistakes::{
+        ChallengedGuarantee, MistakeFate, MistakeResult, Mistakes, MutationScope, Proof, Reaction,
+    },
 };
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -72,7 +74,7 @@ fn heading(system: &str, title: &str, style: &Style) -> String {
 }
 
 /// Renders a guarantee, and below it how it reacted to the mistakes.
-fn guarantee_lines(guarantee: &Challenged, scope: MutationScope, style: &Style) -> String {
+fn guarantee_lines(guarantee: &ChallengedGuarantee, scope: MutationScope, style: &Style) -> String {
     let ((sign, paint), summary) = describe_proof(guarantee, scope);
     let width = style.width.unwrap_or(usize::MAX);
     let statement = wrapped(&guarantee.promise, guarantee.id.len() + 6, width);
@@ -101,7 +103,7 @@ fn guarantee_lines(guarantee: &Challenged, scope: MutationScope, style: &Style) 
 /// `scope` says whether the user selected only some mistakes or guarantees. A few selected mistakes
 /// need not turn every guarantee red.
 fn describe_proof(
-    guarantee: &Challenged,
+    guarantee: &ChallengedGuarantee,
     scope: MutationScope,
 ) -> ((&'static str, Paint), Option<&'static str>) {
     match guarantee.proof() {
@@ -201,7 +203,7 @@ pub(super) fn guarantees_json(mistakes: &Mistakes) -> Value {
     mistakes.guarantees.iter().map(guarantee_json).collect()
 }
 
-fn guarantee_json(guarantee: &Challenged) -> Value {
+fn guarantee_json(guarantee: &ChallengedGuarantee) -> Value {
     let mut entry = json!(guarantee);
     entry["proof"] = json!(guarantee.proof());
     entry

@@ -58,7 +58,7 @@ pub(crate) use html::SystemOrigin;
 pub use kept::{
     InspectableScenario, InspectionCommand, KeptScenarios, Stay, Staying, Way, staying_text,
 };
-pub(crate) use listed::{DeploymentList, LIST_FORMATS, ListedDeployment, same_redis};
+pub(crate) use listed::{DeploymentList, LIST_FORMATS, ListedDeployment, skipped_overlays_remark};
 pub use mutants::{mutation_json, mutation_text};
 pub(crate) use mutants::{mutation_run_json, mutation_run_text};
 pub(crate) use predicted::{PREDICTED_FORMATS, Predicted, predictions};
@@ -118,18 +118,18 @@ impl RunReport {
     /// Returns the disruptive events, such as a lost node, that did not run because they run only
     /// on request. The list is empty if the user limited the run, or if no Redis acknowledged a
     /// write.
-    fn not_run(&self) -> Vec<SurvivalEvent> {
-        let redis_ran = self.verdict.events().any(|(_, survival)| survival.acknowledged > 0);
+    fn events_not_run(&self) -> Vec<SurvivalEvent> {
+        let redis_ran = self.verdict.event_results().any(|(_, survival)| survival.acknowledged > 0);
         if !self.limited_by.is_empty() || !redis_ran {
             return Vec::new();
         }
 
         let tested_events: Vec<SurvivalEvent> =
-            self.verdict.events().map(|(_, survival)| survival.event).collect();
+            self.verdict.event_results().map(|(_, survival)| survival.event).collect();
         SurvivalEvent::ALL
             .iter()
             .copied()
-            .filter(|event| event.is_on_request() && !tested_events.contains(event))
+            .filter(|event| event.is_opt_in() && !tested_events.contains(event))
             .collect()
     }
 

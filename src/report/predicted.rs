@@ -6,9 +6,9 @@
 
 use super::{
     Format, ListedDeployment, Paint, Style,
-    applications::first_lines,
+    applications::shorten_list,
     diagnostic, escape_ci_commands, findings, html, json, junit,
-    problems::SHOWN_WHOLE,
+    problems::MAX_SHOWN_IN_FULL,
     remarks,
     shared::{self, FindingGroup},
     style::plural,
@@ -20,10 +20,10 @@ use std::{
 };
 
 /// The number of deployments that a short report lists.
-const MOST_DEPLOYMENTS: usize = 6;
+const MAX_DEPLOYMENTS: usize = 6;
 /// With more deployments than this, a short report omits what they use Redis for, and their
 /// external addresses.
-const MOST_IN_DETAIL: usize = 3;
+const MAX_DEPLOYMENTS_IN_DETAIL: usize = 3;
 
 /// The findings that the rules predict for some manifests, and the options of the report.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ pub(crate) struct Predicted {
     /// Notes on how the manifests were read, which are no faults.
     pub(crate) remarks: Vec<String>,
     /// The `verify` command line that tests the same manifests with a real Redis.
-    pub(crate) verify: String,
+    pub(crate) verify_command: String,
     pub(crate) verbose: bool,
     /// Whether warnings make `check` fail too, unless the user has accepted them.
     pub(crate) strict: bool,
@@ -134,8 +134,8 @@ fn deployments(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style
     let mut sorted: Vec<&ListedDeployment> = predicted.deployments.iter().collect();
     // Deployments without a Redis come last, because a finding already describes them.
     sorted.sort_by_key(|deployment| deployment.outlook.is_empty());
-    let shows_all = verbose || sorted.len() <= MOST_DEPLOYMENTS + 1;
-    let (shown, omitted) = sorted.split_at(if shows_all { sorted.len() } else { MOST_DEPLOYMENTS });
+    let shows_all = verbose || sorted.len() <= MAX_DEPLOYMENTS + 1;
+    let (shown, omitted) = sorted.split_at(if shows_all { sorted.len() } else { MAX_DEPLOYMENTS });
 
     let mut out = String::new();
     let mut shown_details = BTreeSet::new();
@@ -151,7 +151,7 @@ fn deployments(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style
 
         if !omits_outlook {
             let lines = deployment.outlook.iter().map(|outlook| outlook.text.clone()).collect();
-            for line in first_lines(lines, verbose) {
+            for line in shorten_list(lines, verbose) {
                 let _ = writeln!(
                     out,
                     "{}",
@@ -196,7 +196,7 @@ fn write_details<'a>(
     already_shown: &mut BTreeSet<&'a String>,
 ) {
     let verbose = predicted.verbose;
-    let in_detail = verbose || predicted.deployments.len() <= MOST_IN_DETAIL;
+    let in_detail = verbose || predicted.deployments.len() <= MAX_DEPLOYMENTS_IN_DETAIL;
     let details = [
         ("use", &deployment.uses),
         ("unknown", &deployment.unknown),
@@ -212,7 +212,7 @@ fn write_details<'a>(
                 new_lines.push(line.clone());
             }
         }
-        for line in first_lines(new_lines, verbose) {
+        for line in shorten_list(new_lines, verbose) {
             let _ = writeln!(out, "  {name}: {}", escape_ci_commands(&line));
         }
     }
@@ -222,12 +222,13 @@ fn write_details<'a>(
 /// later fault.
 fn list_of_faults(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style) -> String {
     let mut out = String::new();
-    if faults.len() > SHOWN_WHOLE {
+    if faults.len() > MAX_SHOWN_IN_FULL {
         let _ = writeln!(out, "{}", counts(faults, None));
     }
 
     let has_several_deployments = predicted.deployments.len() > 1;
-    let full_count = if predicted.verbose { faults.len() } else { faults.len().min(SHOWN_WHOLE) };
+    let full_count =
+        if predicted.verbose { faults.len() } else { faults.len().min(MAX_SHOWN_IN_FULL) };
     let (in_full, abridged) = faults.split_at(full_count);
     for (fault, number) in in_full.iter().zip(1..) {
         out.push_str(&diagnostic::text(number, fault, has_several_deployments, style));
@@ -272,7 +273,7 @@ fn text(predicted: &Predicted, style: &Style) -> String {
     let Ending { exit, reason } = predicted.exit();
     let has_redis = predicted.deployments.iter().any(|deployment| !deployment.redis.is_empty());
     let verify_hint = if has_redis {
-        format!("; to test it, run: {}", escape_ci_commands(&predicted.verify))
+        format!("; to test it, run: {}", escape_ci_commands(&predicted.verify_command))
     } else {
         String::new()
     };
@@ -285,7 +286,7 @@ fn text(predicted: &Predicted, style: &Style) -> String {
 }
 
 /// Returns each fault as JSON, with the overlays that have it too because they give the same Redis.
-fn with_overlays(predicted: &Predicted, findings: &[Reported]) -> Vec<serde_json::Value> {
+fn faults_json(predicted: &Predicted, findings: &[Reported]) -> Vec<serde_json::Value> {
     let overlays: HashMap<_, _> = predicted
         .deployments
         .iter()
@@ -310,8 +311,8 @@ fn as_json(predicted: &Predicted, _: &Style) -> String {
         "schema": json::SCHEMA,
         "tool": json::tool(crate::base::build::VERSION),
         "exit": json::exit(&predicted.exit()),
-        "findings": with_overlays(predicted, &predicted.findings),
-        "hints": with_overlays(predicted, &predicted.hints),
+        "findings": faults_json(predicted, &predicted.findings),
+        "hints": faults_json(predicted, &predicted.hints),
         "deployments": predicted.deployments,
         "remarks": predicted.distinct_remarks(),
     });

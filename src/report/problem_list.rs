@@ -9,7 +9,7 @@ use super::{
     RunReport, Style,
     causes::{Reason, ids, reason_of, sign, step_and_message},
     command_line, diagnostic, nearby,
-    problems::{ProblemSource, ReportedProblem, SHOWN_WHOLE},
+    problems::{MAX_SHOWN_IN_FULL, ProblemSource, ReportedProblem},
     shell_words,
     style::{Paint, strip_control_chars},
     violation,
@@ -21,7 +21,7 @@ use crate::{
 use std::{collections::BTreeSet, fmt::Write as _, path::PathBuf};
 
 /// The file in the evidence folder that has the report as `-v` prints it.
-pub(super) const WHOLE_REPORT: &str = "report.txt";
+pub(super) const FULL_REPORT_FILE: &str = "report.txt";
 /// The column at which the text of a named row begins.
 const ROW_TEXT_COLUMN: usize = 14;
 /// The most lines of one kind of evidence in an abridged report.
@@ -46,8 +46,8 @@ pub(super) fn text(
     style: &Style,
 ) -> String {
     let mut out = String::new();
-    let full_count = if detail == Detail::Verbose { problems.len() } else { SHOWN_WHOLE };
-    let problem_detail = if detail == Detail::Abridged && problems.len() <= SHOWN_WHOLE {
+    let full_count = if detail == Detail::Verbose { problems.len() } else { MAX_SHOWN_IN_FULL };
+    let problem_detail = if detail == Detail::Abridged && problems.len() <= MAX_SHOWN_IN_FULL {
         Detail::Usual
     } else {
         detail
@@ -86,7 +86,7 @@ fn details_hint(run: &RunReport) -> String {
         Some(folder) => {
             format!(
                 "All details are in {}",
-                strip_control_chars(&nearby(&folder.join(WHOLE_REPORT)))
+                strip_control_chars(&nearby(&folder.join(FULL_REPORT_FILE)))
             )
         }
         None => "-v shows all details.".to_owned(),
@@ -122,8 +122,8 @@ fn write_problem(
 ) {
     let _ = writeln!(out, "{}", style.wrap(&heading(problem, style), 0, 4));
     write_details(out, run, &problem.source, detail, style);
-    for source in &problem.repeats {
-        write_repeat(out, run, problem, source, detail, style);
+    for source in &problem.further_sources {
+        write_further_source(out, run, problem, source, detail, style);
     }
     write_other_guarantees(out, problem, style);
 }
@@ -159,7 +159,7 @@ fn write_other_guarantees(out: &mut String, problem: &ReportedProblem<'_, '_>, s
 }
 
 /// Writes a further failure or finding that has the same cause as the problem.
-fn write_repeat(
+fn write_further_source(
     out: &mut String,
     run: &RunReport,
     problem: &ReportedProblem<'_, '_>,
@@ -170,7 +170,7 @@ fn write_repeat(
     let title = source.title();
     // Findings come from the diagnostic rules or from the steps of a scenario. If a rule's finding
     // has the problem's title, the problem already shows that finding as its cause.
-    let is_reported_by_step = source.findings().iter().all(|(_, finding)| !finding.is_of_rule());
+    let is_reported_by_step = source.findings().iter().all(|(_, finding)| !finding.is_from_rule());
     let has_details = is_reported_by_step && detail == Detail::Verbose;
     let adds_information = has_details || title != problem.source.title();
 

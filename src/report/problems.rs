@@ -24,7 +24,7 @@ use crate::{
 use std::cmp::Reverse;
 
 /// The number of problems that are shown in full, unless the user asks for all.
-pub(super) const SHOWN_WHOLE: usize = 5;
+pub(super) const MAX_SHOWN_IN_FULL: usize = 5;
 
 /// How soon a problem must be fixed, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,7 +75,7 @@ pub(super) struct ReportedProblem<'g, 'v> {
     /// The source that says most about the cause.
     pub(super) source: ProblemSource<'g, 'v>,
     /// Further failures and findings with the same cause.
-    pub(super) repeats: Vec<ProblemSource<'g, 'v>>,
+    pub(super) further_sources: Vec<ProblemSource<'g, 'v>>,
     /// The guarantees that it violates, blocks or puts a warning on.
     pub(super) affected: Vec<&'g Guarantee<'v>>,
     /// Indices into [`ProblemInputs::findings`].
@@ -100,10 +100,10 @@ impl<'v> ProblemInputs<'v> {
     /// Returns the numbered problems, sorted by urgency and then by how many guarantees they
     /// affect.
     pub(super) fn problems(&self) -> Vec<ReportedProblem<'_, 'v>> {
-        let mut problems = one_for_each_cause(self.sources());
+        let mut problems = merge_by_cause(self.sources());
         for problem in &mut problems {
             for guarantee in &self.guarantees {
-                if guarantee.scenarios.iter().any(|scenario| problem.shows_in(scenario)) {
+                if guarantee.scenarios.iter().any(|scenario| problem.affects_scenario(scenario)) {
                     problem.affected.push(guarantee);
                 }
             }
@@ -130,7 +130,7 @@ impl<'v> ProblemInputs<'v> {
             }
         }
 
-        if let Some((scenario, _)) = self.verdict.bypassed_fault() {
+        if let Some((scenario, _)) = self.verdict.bypassed_crash() {
             sources.push((Urgency::Blocker, ProblemSource::Crash(scenario)));
         }
 
@@ -158,13 +158,13 @@ impl<'v> ProblemInputs<'v> {
         let mut scenarios = self.verdict.scenarios.iter();
         let failed = scenarios
             .find(|scenario| scenario.system == *system && scenario.findings.contains(finding))?;
-        problems.iter().position(|problem| problem.ends(failed))
+        problems.iter().position(|problem| problem.caused_failure_of(failed))
     }
 }
 
 /// Merges the sources that have the same cause into one problem each. The problems are not numbered
 /// yet.
-fn one_for_each_cause<'g, 'v>(
+fn merge_by_cause<'g, 'v>(
     mut sources: Vec<(Urgency, ProblemSource<'g, 'v>)>,
 ) -> Vec<ReportedProblem<'g, 'v>> {
     // The first source of a cause represents the others, so a warning must not precede an error.
@@ -174,13 +174,13 @@ fn one_for_each_cause<'g, 'v>(
     for (urgency, source) in sources {
         if let Some(existing) = problems.iter_mut().find(|existing| existing.explains(&source)) {
             existing.urgency = existing.urgency.min(urgency);
-            existing.repeats.push(source);
+            existing.further_sources.push(source);
         } else {
             problems.push(ReportedProblem {
                 number: 0,
                 urgency,
                 source,
-                repeats: Vec::new(),
+                further_sources: Vec::new(),
                 affected: Vec::new(),
                 findings: Vec::new(),
             });
@@ -194,7 +194,7 @@ pub(super) fn find_for_scenario<'p, 'g, 'v>(
     problems: &'p [ReportedProblem<'g, 'v>],
     scenario: &ScenarioResult,
 ) -> Option<&'p ReportedProblem<'g, 'v>> {
-    if let Some(problem) = problems.iter().find(|problem| problem.ends(scenario)) {
+    if let Some(problem) = problems.iter().find(|problem| problem.caused_failure_of(scenario)) {
         return Some(problem);
     }
     // The scenario of a built-in event, such as a deleted pod, is linked to a problem only through
@@ -266,7 +266,7 @@ fn is_same_cause(first: &Finding, second: &Finding) -> bool {
     if first.place != second.place {
         return false;
     }
-    if first.is_of_rule() && second.is_of_rule() {
+    if first.is_from_rule() && second.is_from_rule() {
         return first.has_cause_of(second);
     }
     if first.id == second.id {
@@ -313,7 +313,7 @@ impl<'v> ProblemSource<'_, 'v> {
     /// whose cause a rule found comes before a bare finding, unless it was blocked.
     fn rank(&self) -> u8 {
         let Some(scenario) = self.scenario() else { return 1 };
-        match (scenario.causes().next(), scenario.is_blocked()) {
+        match (scenario.rule_errors().next(), scenario.is_blocked()) {
             (Some(_), false) => 0,
             (Some(_), true) => 2,
             (None, false) => 3,
@@ -338,10 +338,10 @@ impl<'v> ProblemSource<'_, 'v> {
         }
         match (self.scenario(), other.scenario()) {
             (Some(own_scenario), None) => other_findings.iter().all(|(system, finding)| {
-                *system == own_scenario.system && is_echo(finding, own_scenario)
+                *system == own_scenario.system && repeats_failure_of(finding, own_scenario)
             }),
             // The other scenario has a known cause, and this source does not cover it.
-            (_, Some(other_scenario)) if other_scenario.causes().next().is_some() => false,
+            (_, Some(other_scenario)) if other_scenario.rule_errors().next().is_some() => false,
             (Some(own_scenario), Some(other_scenario)) => {
                 is_same_crash(own_scenario, other_scenario)
             }
@@ -353,7 +353,7 @@ impl<'v> ProblemSource<'_, 'v> {
     }
 
     /// Whether it kept the scenario from passing as written.
-    fn ends(&self, scenario: &ScenarioResult) -> bool {
+    fn caused_failure_of(&self, scenario: &ScenarioResult) -> bool {
         match self {
             Self::Failure(reason) => reason.is_cause_of(scenario),
             Self::Crash(crashed) => {
@@ -423,7 +423,7 @@ fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
 
 /// Whether the finding only repeats why the scenario failed: it quotes the crash, or it is a
 /// warning of the scenario's guarantee that needs no other edit than one of its errors.
-fn is_echo(finding: &Finding, scenario: &ScenarioResult) -> bool {
+fn repeats_failure_of(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let is_warning_of_guarantee =
         finding.severity == Severity::Warning && finding.id == scenario.guarantee;
     let needs_no_other_edit = is_warning_of_guarantee
@@ -439,7 +439,7 @@ fn is_fixed_along_with(warning: &Finding, error: &Finding) -> bool {
 
 impl<'g, 'v> ReportedProblem<'g, 'v> {
     pub(super) fn sources(&self) -> impl Iterator<Item = &ProblemSource<'g, 'v>> {
-        std::iter::once(&self.source).chain(&self.repeats)
+        std::iter::once(&self.source).chain(&self.further_sources)
     }
 
     /// Whether `other` adds no cause to one of its sources.
@@ -458,13 +458,13 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
     }
 
     /// Whether it kept the scenario from passing as written.
-    pub(super) fn ends(&self, scenario: &ScenarioResult) -> bool {
-        self.sources().any(|source| source.ends(scenario))
+    pub(super) fn caused_failure_of(&self, scenario: &ScenarioResult) -> bool {
+        self.sources().any(|source| source.caused_failure_of(scenario))
     }
 
     /// Whether it ended the scenario or is the cause of one of the scenario's findings.
-    fn shows_in(&self, scenario: &ScenarioResult) -> bool {
-        self.ends(scenario)
+    fn affects_scenario(&self, scenario: &ScenarioResult) -> bool {
+        self.caused_failure_of(scenario)
             || scenario.findings.iter().any(|finding| self.covers(&scenario.system, finding))
     }
 
@@ -480,7 +480,7 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
             ProblemSource::Failure(reason) => reason.scenario,
             ProblemSource::Crash(scenario) => scenario,
         };
-        let cause = scenario.causes().next().or(scenario.errors().next());
+        let cause = scenario.rule_errors().next().or(scenario.errors().next());
         strip_control_chars(cause.map_or(reason_of(scenario), |cause| &cause.text))
     }
 
@@ -530,7 +530,7 @@ mod tests {
     #[test]
     fn blockers_come_before_errors_and_errors_before_warnings() {
         let mut blocked = ScenarioResult { findings: Vec::new(), ..failed("A-6", "no start") };
-        blocked.block();
+        blocked.mark_blocked();
         let scenarios = vec![
             passed("A-1", finding("A-1", Severity::Warning, "no budget")),
             ScenarioResult::sample(

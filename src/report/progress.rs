@@ -26,11 +26,11 @@ use std::{
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The maximum number of rows for running scenarios.
-const SHOWN: usize = 8;
+const MAX_RUNNING_ROWS: usize = 8;
 /// How often the frame is redrawn.
-const TICK: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a log is reminded of what is still running.
-const REMINDER: Duration = Duration::from_secs(15);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(15);
 /// The width of the frame if that of the terminal is unknown.
 const DEFAULT_WIDTH: usize = 80;
 /// The minimum width of the frame's first column.
@@ -61,11 +61,11 @@ pub struct Progress {
     /// The running scenarios, by their index in `selected`.
     running: BTreeMap<usize, RunningScenario>,
     pulls: Pulls,
-    done: usize,
+    finished_count: usize,
     /// The number of scenarios with each outcome, except those that a table of events reports.
-    finished: BTreeMap<Standing, usize>,
+    outcome_counts: BTreeMap<Standing, usize>,
     /// The first guarantee for which each cause was reported.
-    shown: BTreeMap<CauseKey, String>,
+    first_guarantee_by_cause: BTreeMap<CauseKey, String>,
 }
 
 #[derive(Debug)]
@@ -132,8 +132,8 @@ impl ActivityGroup<'_> {
 }
 
 /// The line for the scenarios that are not shown.
-fn not_shown(groups: &[ActivityGroup<'_>]) -> Option<String> {
-    let count: usize = groups.iter().skip(SHOWN).map(|group| 1 + group.others).sum();
+fn overflow_line(groups: &[ActivityGroup<'_>]) -> Option<String> {
+    let count: usize = groups.iter().skip(MAX_RUNNING_ROWS).map(|group| 1 + group.others).sum();
     (count > 0).then(|| format!("and {count} more"))
 }
 
@@ -148,9 +148,9 @@ impl Progress {
             selected: Vec::new(),
             running: BTreeMap::new(),
             pulls: Pulls::default(),
-            done: 0,
-            finished: BTreeMap::new(),
-            shown: BTreeMap::new(),
+            finished_count: 0,
+            outcome_counts: BTreeMap::new(),
+            first_guarantee_by_cause: BTreeMap::new(),
         }
     }
 
@@ -180,7 +180,8 @@ impl Progress {
         let standing = result.outcome.standing();
         let total = self.selected.len();
         let digits = total.to_string().len();
-        let number = self.style.paint(Paint::Quiet, format!("[{:digits$}/{total}]", self.done));
+        let number =
+            self.style.paint(Paint::Quiet, format!("[{:digits$}/{total}]", self.finished_count));
         if let Some(survival) = &result.survival {
             return format!("{number} {}", progress_line(survival, standing, &self.style));
         }
@@ -211,9 +212,9 @@ impl Progress {
     fn finish_scenario(&mut self, index: usize, result: &ScenarioResult) -> Option<String> {
         self.running.remove(&index);
         let standing = result.outcome.standing();
-        self.done += 1;
+        self.finished_count += 1;
         if result.survival.is_none() {
-            *self.finished.entry(standing).or_default() += 1;
+            *self.outcome_counts.entry(standing).or_default() += 1;
         }
 
         // `Standing` is ordered from best to worst. Under mutants, scenarios are meant to fail.
@@ -233,7 +234,8 @@ impl Progress {
     /// reported, if that is another guarantee.
     fn record_cause(&mut self, result: &ScenarioResult) -> Option<String> {
         let cause = CauseKey::for_scenario(result)?;
-        let first = self.shown.entry(cause).or_insert_with(|| result.guarantee.clone());
+        let first =
+            self.first_guarantee_by_cause.entry(cause).or_insert_with(|| result.guarantee.clone());
         if *first == result.guarantee { None } else { Some(first.clone()) }
     }
 
@@ -267,11 +269,11 @@ impl Progress {
     fn counts_line(&self, now: Instant) -> String {
         let mut counts = format!(
             "{}/{} scenarios · {}",
-            self.done,
+            self.finished_count,
             self.selected.len(),
             seconds(now.duration_since(self.started))
         );
-        for (standing, number) in &self.finished {
+        for (standing, number) in &self.outcome_counts {
             let (sign, _) = sign(*standing);
             counts.push_str(&format!(" · {sign} {number}"));
         }
@@ -370,11 +372,11 @@ impl Screen for Progress {
         if !self.selected.is_empty() {
             lines.push(self.counts_line(now));
         }
-        for group in groups.iter().take(SHOWN) {
+        for group in groups.iter().take(MAX_RUNNING_ROWS) {
             let (activity, time) = group.activity_and_time(now);
             lines.push(self.row(&group.name(), name_width, &activity, &time));
         }
-        if let Some(line) = not_shown(&groups) {
+        if let Some(line) = overflow_line(&groups) {
             lines.push(self.style.paint(Paint::Quiet, format!("  {line}")));
         }
         for (text, speed) in self.pulls.lines(now) {
@@ -390,8 +392,8 @@ impl Screen for Progress {
     fn reminder(&self, now: Instant) -> Vec<String> {
         let groups = self.groups();
         let mut lines: Vec<String> =
-            groups.iter().take(SHOWN).map(|group| group.line(now)).collect();
-        lines.extend(not_shown(&groups));
+            groups.iter().take(MAX_RUNNING_ROWS).map(|group| group.line(now)).collect();
+        lines.extend(overflow_line(&groups));
         lines.extend(self.pulls.lines(now).map(|(text, _)| text));
         if lines.is_empty() {
             lines.push("reading the manifests and preparing the target".into());
@@ -429,8 +431,11 @@ pub async fn show(
     mut screen: impl Screen,
     mut out: impl Write,
 ) {
-    let mut ticks = tokio::time::interval(TICK);
-    let mut reminders = tokio::time::interval_at(tokio::time::Instant::now() + REMINDER, REMINDER);
+    let mut ticks = tokio::time::interval(REDRAW_INTERVAL);
+    let mut reminders = tokio::time::interval_at(
+        tokio::time::Instant::now() + REMINDER_INTERVAL,
+        REMINDER_INTERVAL,
+    );
     let mut drawn_lines = 0;
     let mut is_writable = true;
 

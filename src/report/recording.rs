@@ -9,7 +9,7 @@ use std::{
 };
 
 /// The minimum number of columns of a recording.
-const COLUMNS: usize = 100;
+const MIN_COLUMNS: usize = 100;
 /// The height of a line in the image, in SVG units.
 const LINE_HEIGHT: usize = 18;
 /// The distance from the top of a line to its baseline.
@@ -33,7 +33,7 @@ impl<W: Write> Recording<W> {
     pub fn of(out: W, style: &Style) -> Self {
         Self {
             out,
-            columns: style.width.unwrap_or(0).max(COLUMNS),
+            columns: style.width.unwrap_or(0).max(MIN_COLUMNS),
             began: Instant::now(),
             moments: String::new(),
             lines: Vec::new(),
@@ -88,7 +88,7 @@ impl<W: Write> Write for Recording<W> {
 /// Renders the lines of a terminal as a self-contained SVG image.
 fn picture(lines: &[String]) -> String {
     let height = lines.len() * LINE_HEIGHT + 2 * MARGIN;
-    let columns = lines.iter().map(|line| Style::columns(line)).max().unwrap_or(0).max(COLUMNS);
+    let columns = lines.iter().map(|line| Style::columns(line)).max().unwrap_or(0).max(MIN_COLUMNS);
     #[expect(clippy::cast_precision_loss, reason = "a terminal has few columns")]
     let width = (columns as f64).mul_add(CHARACTER_WIDTH, 2.0 * MARGIN as f64);
 
@@ -100,7 +100,7 @@ fn picture(lines: &[String]) -> String {
             rect width="100%" height="100%" rx="8" fill="#15181c" {}
             @for (number, line) in lines.iter().enumerate() {
                 text x=(MARGIN) y=(MARGIN + number * LINE_HEIGHT + BASELINE) xml:space="preserve" {
-                    @for part in parts(line) { (part) }
+                    @for part in coloured_spans(line) { (part) }
                 }
             }
         }
@@ -109,7 +109,7 @@ fn picture(lines: &[String]) -> String {
 }
 
 /// Splits a line at its ANSI colour codes, and returns a coloured `tspan` for each part.
-fn parts(line: &str) -> Vec<Markup> {
+fn coloured_spans(line: &str) -> Vec<Markup> {
     let mut parts = Vec::new();
     for (index, part) in line.split("\x1b[").enumerate() {
         // The text before the first escape sequence has no colour, which is code 0.

@@ -5,18 +5,18 @@
 //! modules, so this file recognizes them by their wording.
 
 use super::style::plural;
-use crate::{base::host::pods::POLLED_LIMITS, manifest::SECOND_DOCUMENT};
+use crate::{base::host::pods::POLLED_LIMITS_NOTE, manifest::SECOND_DOCUMENT};
 use std::collections::BTreeSet;
 
 const RUN_APPLICATIONS: &str =
     "add --run-applications to test whether workers take jobs again after an outage";
 /// In a remark, these words join a deployment and the Kustomize overlays that did not run because
 /// they have the same Redis.
-pub(super) const SAME: &str = "stands for the same Redis in";
+pub(super) const SAME_REDIS_IN: &str = "stands for the same Redis in";
 
 /// A remark that contains one of these says that the run differed from the manifests, so a short
 /// report shows it.
-const SUBSTITUTES: [&str; 12] = [
+const DEVIATION_MARKERS: [&str; 12] = [
     RUN_APPLICATIONS,
     " and renders none",
     " in its place",
@@ -26,8 +26,8 @@ const SUBSTITUTES: [&str; 12] = [
     "stand-in",
     " ran with 1 of its ",
     "Docker was skipped",
-    POLLED_LIMITS,
-    SAME,
+    POLLED_LIMITS_NOTE,
+    SAME_REDIS_IN,
     SECOND_DOCUMENT,
 ];
 /// The maximum number of such remarks in a short report.
@@ -40,7 +40,7 @@ pub(crate) const NOT_RESTARTED: &str = "the others are never restarted alone";
 /// In a remark, these words join a container and the reason why it is not started.
 pub(crate) const NOT_STARTED: &str = ", is not started: ";
 /// The number of such containers that keep a remark of their own.
-const MOST_NOT_STARTED: usize = 2;
+const MAX_NOT_STARTED_REMARKS: usize = 2;
 
 /// Returns the remark that names the application workers that only `--run-applications` would
 /// start, or `None` if there are none.
@@ -54,13 +54,13 @@ pub(crate) fn workers_not_run(names: &BTreeSet<String>) -> Option<String> {
 /// Replaces most of the remarks on containers that are not started with a count.
 pub(super) fn condensed(remarks: Vec<String>) -> Vec<String> {
     let not_started = remarks.iter().filter(|remark| remark.contains(NOT_STARTED)).count();
-    if not_started <= MOST_NOT_STARTED + 1 {
+    if not_started <= MAX_NOT_STARTED_REMARKS + 1 {
         return remarks;
     }
 
     let (mut containers, mut others): (Vec<_>, Vec<_>) =
         remarks.into_iter().partition(|remark| remark.contains(NOT_STARTED));
-    others.extend(containers.drain(..MOST_NOT_STARTED));
+    others.extend(containers.drain(..MAX_NOT_STARTED_REMARKS));
     others.push(format!("{} more containers are not started; -v names them", containers.len()));
     others
 }
@@ -70,7 +70,7 @@ pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
     let mut shown: Vec<String> = Vec::new();
     for remark in remarks {
         let is_important =
-            shown.len() < MAX_SHOWN && SUBSTITUTES.iter().any(|words| remark.contains(words));
+            shown.len() < MAX_SHOWN && DEVIATION_MARKERS.iter().any(|words| remark.contains(words));
         if verbose || is_important || remark.contains(NOT_RESTARTED) {
             shown.push(remark.clone());
         }

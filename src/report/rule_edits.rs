@@ -4,19 +4,19 @@
 use crate::verdicts::change::{EditKind, RuleEdit};
 
 /// The maximum number of lines shown from each version of a Rule. The JSON report has all of them.
-const MOST_LINES: usize = 8;
+const MAX_DIFF_LINES: usize = 8;
 
 /// If a change adds or removes more Rules than this in one set of manifests, they share a line.
-const MOST_RULES: usize = 8;
+const MAX_LISTED_RULES: usize = 8;
 
 /// Returns the heading and the diff of each edit.
-pub(super) fn listed(edits: &[RuleEdit]) -> Vec<(String, Vec<String>)> {
+pub(super) fn headings_and_diffs(edits: &[RuleEdit]) -> Vec<(String, Vec<String>)> {
     let mut entries = Vec::new();
     for group in
         edits.chunk_by(|left, right| left.system == right.system && left.edit == right.edit)
     {
         let RuleEdit { system, edit, .. } = &group[0];
-        if group.len() > MOST_RULES && matches!(edit, EditKind::Added | EditKind::Removed) {
+        if group.len() > MAX_LISTED_RULES && matches!(edit, EditKind::Added | EditKind::Removed) {
             let verb = if *edit == EditKind::Added { "added" } else { "removed" };
             let ids: Vec<&str> = group.iter().map(|rule| rule.id.as_str()).collect();
             let summary = format!("{system}: {} Rules are {verb}: {}", ids.len(), ids.join(", "));
@@ -54,9 +54,9 @@ fn diff(RuleEdit { before, after, .. }: &RuleEdit) -> Vec<String> {
     let mut lines = Vec::new();
     for (sign, version) in [('-', before), ('+', after)] {
         let changed = &version[..version.len() - common_suffix];
-        lines.extend(changed.iter().take(MOST_LINES).map(|line| format!("{sign} {line}")));
-        if changed.len() > MOST_LINES {
-            lines.push(format!("{sign} … and {} more", changed.len() - MOST_LINES));
+        lines.extend(changed.iter().take(MAX_DIFF_LINES).map(|line| format!("{sign} {line}")));
+        if changed.len() > MAX_DIFF_LINES {
+            lines.push(format!("{sign} … and {} more", changed.len() - MAX_DIFF_LINES));
         }
     }
     lines

@@ -8,7 +8,7 @@ use super::{
     evidence::EvidenceError,
     fixed::{self, FixReport},
     html,
-    problem_list::WHOLE_REPORT,
+    problem_list::FULL_REPORT_FILE,
     problems::ProblemInputs,
     terminal,
 };
@@ -18,7 +18,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const PAGE: &str = "report.html";
+const HTML_REPORT_FILE: &str = "report.html";
 
 /// A report with all details. Each constructor returns `None` if there is no problem.
 pub(crate) struct WholeReport {
@@ -78,7 +78,7 @@ impl WholeReport {
     /// Writes the text and the page, and returns their paths.
     pub(crate) fn save(&self, folder: &Path) -> Result<Vec<PathBuf>, EvidenceError> {
         let mut paths = Vec::new();
-        for (name, report) in [(WHOLE_REPORT, &self.text), (PAGE, &self.page)] {
+        for (name, report) in [(FULL_REPORT_FILE, &self.text), (HTML_REPORT_FILE, &self.page)] {
             let path = folder.join(name);
             fs::write(&path, report)
                 .map_err(|cause| EvidenceError::Lost { path: path.clone(), cause })?;
@@ -120,7 +120,7 @@ mod tests {
         let fixed = FixReport {
             fixes: Vec::new(),
             unfixed: Vec::new(),
-            dropped: Vec::new(),
+            not_fixed: Vec::new(),
             diff: String::new(),
             results,
             written: Vec::new(),

@@ -5,7 +5,7 @@
 
 use crate::{
     manifest::Place,
-    verdicts::{Reported, finding::ASSUMES},
+    verdicts::{Reported, finding::ASSUMPTION_PREFIX},
 };
 use serde::Serialize;
 use std::collections::HashMap;
@@ -60,7 +60,7 @@ pub(super) fn group(findings: &[Reported]) -> Vec<FindingGroup<'_>> {
         let unique_index = if finding.place.is_none() { Some(index) } else { None };
         // The closing sentence "This assumes that ..." is ignored, because one variant may set a
         // value that can only be assumed for another.
-        let description = finding.text.split(ASSUMES).next().unwrap_or_default();
+        let description = finding.text.split(ASSUMPTION_PREFIX).next().unwrap_or_default();
         let key = (
             finding.label(),
             without_subject(reported, description),

@@ -113,7 +113,7 @@ impl Style {
 
             let mut has_word = false;
             let mut pending_blanks = 0;
-            for word in unbreakable(line, width.saturating_sub(indent)) {
+            for word in split_unbreakable(line, width.saturating_sub(indent)) {
                 if word.is_empty() {
                     pending_blanks += 1;
                     continue;
@@ -213,7 +213,7 @@ pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
 
 /// Splits a line at its blanks. Code in backticks stays one part if it fits `width` columns, so
 /// that it can be copied.
-fn unbreakable(line: &str, width: usize) -> Vec<&str> {
+fn split_unbreakable(line: &str, width: usize) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut start = 0;
     let mut in_code = false;

@@ -123,19 +123,19 @@ fn event_row(
     EventRow {
         event: label,
         paint: paint(result.worst, result.standing),
-        words: in_native_terms(redis, &words(result.worst, result.standing)),
-        down: result.down_ms.map(down),
-        findings: result.explained_by(findings),
+        words: in_native_terms(redis, &result_text(result.worst, result.standing)),
+        down: result.down_ms.map(downtime_text),
+        findings: result.relevant_finding_indices(findings),
         details: lines.iter().map(|line| in_native_terms(redis, line)).collect(),
     }
 }
 
-fn down(milliseconds: u64) -> String {
+fn downtime_text(milliseconds: u64) -> String {
     format!("down {}", seconds(Duration::from_millis(milliseconds)))
 }
 
 /// Describes the result of an event for its row. Bad results are in capitals.
-fn words(survival: &Survival, standing: Standing) -> String {
+fn result_text(survival: &Survival, standing: Standing) -> String {
     let lost = survival.lost;
     let acknowledged = survival.acknowledged;
     let keeps = if survival.lost_in_flight().is_some() {
@@ -153,7 +153,7 @@ fn words(survival: &Survival, standing: Standing) -> String {
         Fate::NotTried => return "not tested".into(),
         Fate::Keeps if survival.doubt().is_some() => format!("{keeps} in this run"),
         Fate::Keeps => keeps,
-        Fate::Waits if survival.event.traits().master.is_some() => {
+        Fate::Waits if survival.event.traits().master_fault.is_some() => {
             format!("waits for its master, then {keeps}")
         }
         Fate::Waits => format!("waits for its node, then {keeps}"),
@@ -171,7 +171,7 @@ fn words(survival: &Survival, standing: Standing) -> String {
 fn workers_result(survival: &Survival) -> &'static str {
     let workers = survival.details.workers.iter();
     // `false` sorts first, so one stuck worker decides. It is `None` if no worker has a verdict.
-    let all_listen_again = workers.filter_map(|result| result.listens.verdict()).min();
+    let all_listen_again = workers.filter_map(|result| result.listens.is_listening_again()).min();
     match all_listen_again {
         Some(true) => "the tested workers listen again",
         Some(false) => "a worker is STUCK",
@@ -273,7 +273,7 @@ fn failover_line(failover: &Failover, stays_down: bool) -> String {
 
     let successor = new_master.as_deref().unwrap_or("no replica");
     let downtime = match failover.down_ms {
-        Some(milliseconds) => down(milliseconds),
+        Some(milliseconds) => downtime_text(milliseconds),
         None => "clients stayed down".to_owned(),
     };
     let masters =
@@ -300,14 +300,17 @@ pub(super) fn progress_line(survival: &Survival, standing: Standing, style: &Sty
         .unwrap_or_default();
     let is_compose = survival.details.of_compose;
     let event = translate_if_compose(is_compose, &survival.event.words());
-    let words = translate_if_compose(is_compose, &(words(survival, standing) + &reason));
+    let words = translate_if_compose(is_compose, &(result_text(survival, standing) + &reason));
     format!("{event}  {}", style.paint(paint(survival, standing), words))
 }
 
 /// Returns the colour of an event's result. It is green only if all writes were kept beyond doubt.
 pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
     match survival.fate {
-        _ if standing >= Standing::Broken || survival.loses() || survival.stays_down() => {
+        _ if standing >= Standing::Broken
+            || survival.fails_requirement()
+            || survival.stays_down() =>
+        {
             Paint::Bad
         }
         _ if survival.doubt().is_some() => Paint::Warning,
@@ -332,8 +335,8 @@ pub(super) fn clients(redis: &Survivals<'_>) -> Vec<String> {
 }
 
 /// Names the events that a default run leaves out.
-pub(super) fn not_run(run: &RunReport) -> Option<String> {
-    let names: Vec<&str> = run.not_run().iter().map(|event| event.name()).collect();
+pub(super) fn not_run_line(run: &RunReport) -> Option<String> {
+    let names: Vec<&str> = run.events_not_run().iter().map(|event| event.name()).collect();
     (!names.is_empty()).then(|| format!("Not run: {}. Add --event all.", names.join(", ")))
 }
 
@@ -381,13 +384,16 @@ fn summary(
         parts.push(style.paint(group.paint, format!("{words} at {events}")));
     }
 
-    let indices: Vec<usize> =
-        redis.results.values().flat_map(|result| result.explained_by(findings)).collect();
+    let indices: Vec<usize> = redis
+        .results
+        .values()
+        .flat_map(|result| result.relevant_finding_indices(findings))
+        .collect();
     let line = format!("{} {}", parts.join("; "), references_to(&indices, numbers));
 
     let workers = redis.results.values().flat_map(|result| &result.details.workers);
     let worst_worker = workers
-        .filter(|worker| worker.listens.verdict().is_some())
+        .filter(|worker| worker.listens.is_listening_again().is_some())
         .max_by_key(|worker| &worker.listens);
     let worker_note = match worst_worker {
         Some(worker) => {
@@ -421,7 +427,7 @@ pub(super) fn text(
         }
     }
 
-    if let Some(line) = not_run(run) {
+    if let Some(line) = not_run_line(run) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, wrapped(&line, 0, line_width)));
     }
     out

@@ -12,14 +12,17 @@ use super::{
     caveats, diagnostic,
     mark::OutcomeMark,
     problem_list::{self, Detail},
-    problems::{self, ProblemInputs, ReportedProblem, SHOWN_WHOLE},
+    problems::{self, MAX_SHOWN_IN_FULL, ProblemInputs, ReportedProblem},
     remarks,
     style::{Paint, plural, seconds, strip_control_chars},
     survival,
 };
 use crate::{
     plan::spec::Coverage,
-    verdicts::{DEPARTS, Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing, sorted_ids},
+    verdicts::{
+        DEPARTURE_PREFIX, Exit, Guarantee, Outcome, REFUTED_PREFIX, ScenarioResult, Standing,
+        sorted_ids,
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +31,7 @@ use std::{
 };
 
 /// Most notes shown below a guarantee without `--verbose`; all of them are in the JSON report.
-pub(super) const NOTES: usize = 4;
+pub(super) const MAX_NOTES: usize = 4;
 /// The line width if the terminal sets none.
 const DEFAULT_WIDTH: usize = 100;
 /// The width of a guarantee's text if the terminal sets none. A longer text shifts the columns
@@ -52,7 +55,7 @@ pub(super) fn render(
     Extras { verbose, coverage, .. }: Extras<'_>,
 ) -> String {
     let mut out = String::new();
-    if has_only_an_ending(run) && !verbose {
+    if has_only_exit_reason(run) && !verbose {
         write_verdict(&mut out, run, style);
         return out;
     }
@@ -60,7 +63,7 @@ pub(super) fn render(
     let guarantees = &inputs.guarantees;
     let problems = inputs.problems();
     let detail = detail(verbose, guarantees, &problems);
-    let has_events = run.verdict.rows().next().is_some();
+    let has_events = run.verdict.event_and_worker_results().next().is_some();
     let shared_notes = if verbose { common_notes(guarantees) } else { BTreeSet::new() };
 
     write_totals(&mut out, run, guarantees, style);
@@ -89,7 +92,7 @@ fn detail(
     problems: &[ReportedProblem<'_, '_>],
 ) -> Detail {
     let is_red = problems.iter().any(|problem| problem.urgency.is_error());
-    let is_long = guarantees.len() > MANY_GUARANTEES || problems.len() > SHOWN_WHOLE;
+    let is_long = guarantees.len() > MANY_GUARANTEES || problems.len() > MAX_SHOWN_IN_FULL;
     if verbose {
         Detail::Verbose
     } else if is_red && is_long {
@@ -100,7 +103,7 @@ fn detail(
 }
 
 /// Whether nothing ran, and the last line says why.
-fn has_only_an_ending(run: &RunReport) -> bool {
+fn has_only_exit_reason(run: &RunReport) -> bool {
     run.verdict.scenarios.is_empty() && (run.unmeasured.is_some() || run.verdict.shard.is_some())
 }
 
@@ -146,7 +149,7 @@ fn write_guarantees(
                 write_notes(out, guarantee, shared_notes, detail, &columns, style);
             }
         }
-        write_folded(out, &folded, problems, style);
+        write_holding_grouped(out, &folded, problems, style);
         write_blocked(out, &blocked, problems, style);
     }
 }
@@ -169,7 +172,7 @@ fn write_notes(
     let shown = scenarios
         .clone()
         .filter(|scenario| verbose || scenario.outcome.standing() > Standing::Undecided);
-    let max_notes = if verbose { usize::MAX } else { NOTES };
+    let max_notes = if verbose { usize::MAX } else { MAX_NOTES };
     let mut lines = pack_into_lines(notes(shown, shared_notes, max_notes), columns.notes_width);
     if verbose {
         let first_runs = scenarios.filter(|scenario| scenario.repetition == 1);
@@ -208,7 +211,7 @@ fn write_blocked(
 }
 
 /// Writes guarantees that hold. Those with the same limits and references share a line.
-fn write_folded(
+fn write_holding_grouped(
     out: &mut String,
     holding: &[&Guarantee<'_>],
     problems: &[ReportedProblem<'_, '_>],
@@ -225,7 +228,7 @@ fn write_folded(
     }
 
     for (status, alike) in lines {
-        let (sign, paint) = if alike.iter().any(|guarantee| guarantee.warns()) {
+        let (sign, paint) = if alike.iter().any(|guarantee| guarantee.holds_with_warning()) {
             WARNING
         } else {
             sign(Standing::Holds)
@@ -272,7 +275,7 @@ fn write_caveats(out: &mut String, run: &RunReport, detail: Detail, style: &Styl
     let guarantees = run.verdict.guarantees();
     let mut sections: Vec<_> = caveats::sections(&guarantees).collect();
     if detail == Detail::Verbose {
-        sections.extend(caveats::other_records(&guarantees, &run.verdict.remarks));
+        sections.extend(caveats::other_assumptions(&guarantees, &run.verdict.remarks));
     }
 
     for (title, mut lines) in sections {
@@ -377,7 +380,7 @@ impl Columns {
         for guarantee in guarantees {
             id_width = guarantee.id.chars().count().max(id_width);
             longest_text = Style::columns(guarantee.promise).max(longest_text);
-            let status = words_and_references(guarantee, problems);
+            let status = status_with_references(guarantee, problems);
             longest_status = Style::columns(&status).max(longest_status);
         }
 
@@ -443,7 +446,7 @@ fn write_guarantee(
     let text = strip_control_chars(guarantee.promise);
     let took = longest_time(guarantee);
     let status =
-        style.paint(status_paint(guarantee, paint), words_and_references(guarantee, problems));
+        style.paint(status_paint(guarantee, paint), status_with_references(guarantee, problems));
 
     if let Some(width) = columns.text_width {
         let text = Style::fit(&text, width.max(Style::columns(&text)));
@@ -476,7 +479,7 @@ fn longest_time(guarantee: &Guarantee<'_>) -> String {
 
 fn status_paint(guarantee: &Guarantee<'_>, sign_paint: Paint) -> Paint {
     let holds_without_limits = guarantee.standing == Standing::Holds
-        && !guarantee.warns()
+        && !guarantee.holds_with_warning()
         && guarantee.qualifiers().is_empty();
     match sign_paint {
         _ if holds_without_limits => Paint::Quiet,
@@ -485,15 +488,18 @@ fn status_paint(guarantee: &Guarantee<'_>, sign_paint: Paint) -> Paint {
     }
 }
 
-fn words_and_references(guarantee: &Guarantee<'_>, problems: &[ReportedProblem<'_, '_>]) -> String {
-    format!("{} {}", strip_control_chars(&words(guarantee)), references(guarantee, problems))
+fn status_with_references(
+    guarantee: &Guarantee<'_>,
+    problems: &[ReportedProblem<'_, '_>],
+) -> String {
+    format!("{} {}", strip_control_chars(&status_text(guarantee)), references(guarantee, problems))
         .trim()
         .to_owned()
 }
 
 /// Returns the status of a guarantee: its number of scenarios, its verdict and the verdict's
 /// limits.
-pub(super) fn words(guarantee: &Guarantee<'_>) -> String {
+pub(super) fn status_text(guarantee: &Guarantee<'_>) -> String {
     let mut parts = Vec::new();
     if guarantee.scenarios.len() != 1 {
         parts.push(plural(guarantee.scenarios.len(), "scenario"));
@@ -517,7 +523,7 @@ fn limits(guarantee: &Guarantee<'_>) -> Vec<String> {
         .all(|finding| finding.repaired_in_copy);
 
     let mut limits = guarantee.qualifiers();
-    if guarantee.warns() && !is_only_repaired {
+    if guarantee.holds_with_warning() && !is_only_repaired {
         limits.push("warning".to_owned());
     }
     limits
@@ -534,8 +540,9 @@ pub(super) fn notes<'s>(
     for note in scenarios.flat_map(|scenario| &scenario.notes) {
         let note = one_line(note);
         // Notes that contradict the document, or say that our example departs from it, are caveats.
-        let is_shown_elsewhere =
-            shared_notes.contains(&note) || note.starts_with(REFUTED) || note.starts_with(DEPARTS);
+        let is_shown_elsewhere = shared_notes.contains(&note)
+            || note.starts_with(REFUTED_PREFIX)
+            || note.starts_with(DEPARTURE_PREFIX);
         if !is_shown_elsewhere && !notes.contains(&note) {
             notes.push(note);
         }
@@ -630,7 +637,7 @@ fn untested_explanation(reason: &Reason<'_, '_>, style: &Style) -> String {
 fn write_guarantee_counts(out: &mut String, run: &RunReport, style: &Style) {
     let counts = run.verdict.counts();
     let fully_holding = counts.holds - counts.in_part;
-    let blocked = run.verdict.blocked();
+    let blocked = run.verdict.blocked_count();
     let categories = [
         (fully_holding, if fully_holding == 1 { "holds" } else { "hold" }, Paint::Good),
         (counts.in_part, word(Standing::HoldsInPart), Paint::Warning),
@@ -659,7 +666,7 @@ fn write_guarantee_counts(out: &mut String, run: &RunReport, style: &Style) {
 
 fn write_verdict(out: &mut String, run: &RunReport, style: &Style) {
     let ending = run.exit();
-    let paint = paint_of(ending.exit, run.verdict.is_fully_tested());
+    let paint = verdict_paint(ending.exit, run.verdict.is_fully_tested());
     let line = ending.summary_line(|words| style.paint(paint, words));
     let _ = writeln!(out, "{}", style.wrap(&in_native_terms(run, &line), 0, 2));
 }
@@ -681,7 +688,7 @@ fn in_native_terms(run: &RunReport, text: &str) -> String {
 }
 
 /// Returns the colour of the verdict line.
-pub(super) fn paint_of(exit: Exit, is_fully_tested: bool) -> Paint {
+pub(super) fn verdict_paint(exit: Exit, is_fully_tested: bool) -> Paint {
     match exit {
         Exit::Conformant if is_fully_tested => Paint::Good,
         Exit::Violated | Exit::Unusable => Paint::Bad,

@@ -38,7 +38,7 @@ impl Tour {
     }
 
     /// Renders a finished scenario: its title, its faults and its result.
-    fn scene(&self, index: usize, result: &ScenarioResult) -> Vec<String> {
+    fn scenario_lines(&self, index: usize, result: &ScenarioResult) -> Vec<String> {
         let style = &self.style;
         let mut lines = vec![String::new()];
         let number = style.paint(Paint::Strong, format!("{}. ", index + 1));
@@ -138,7 +138,7 @@ impl Screen for Tour {
                 self.finished.insert(index, result);
                 let mut lines = Vec::new();
                 while let Some(result) = self.finished.get(&self.printed) {
-                    lines.extend(self.scene(self.printed, result));
+                    lines.extend(self.scenario_lines(self.printed, result));
                     self.printed += 1;
                 }
                 lines

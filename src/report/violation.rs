@@ -8,9 +8,9 @@ use super::{
 use crate::verdicts::{Outcome, ScenarioResult, finding::Finding};
 
 /// A line with more characters than this is cut in the middle.
-const LONGEST_LINE: usize = 480;
+const MAX_LINE_CHARS: usize = 480;
 /// The characters that stay at each end of a longer line.
-const KEPT: usize = 220;
+const KEPT_CHARS_PER_END: usize = 220;
 
 /// Returns the label and text of each row that is known: the section of the specification that the
 /// scenario cites, the expected and the actual result, the cause, the manifest lines and the fix.
@@ -39,7 +39,7 @@ pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
 
     rows.extend(step_lines(scenario).map(|line| ("feature", line)));
     rows.extend(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
-    for cause in scenario.causes() {
+    for cause in scenario.rule_errors() {
         rows.push(("cause", format!("{}: {}", cause.label(), cause.text)));
     }
     rows.extend(scenario.lines_to_edit().map(|place| ("manifest", place.to_string())));
@@ -72,12 +72,12 @@ pub(super) fn step_lines(scenario: &ScenarioResult) -> impl Iterator<Item = Stri
 
 /// Cuts the middle out of a long line. The end stays, because errors end with their reason.
 pub(super) fn shortened(line: &str) -> String {
-    if line.chars().count() <= LONGEST_LINE {
+    if line.chars().count() <= MAX_LINE_CHARS {
         return line.to_owned();
     }
 
     let offsets: Vec<usize> = line.char_indices().map(|(offset, _)| offset).collect();
-    let head = &line[..offsets[KEPT]];
-    let tail = &line[offsets[offsets.len() - 1 - KEPT]..];
+    let head = &line[..offsets[KEPT_CHARS_PER_END]];
+    let tail = &line[offsets[offsets.len() - 1 - KEPT_CHARS_PER_END]..];
     format!("{head} … (whole text in the evidence) … {tail}")
 }

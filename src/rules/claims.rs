@@ -71,14 +71,14 @@ fn may_be_data_claim(volume_name: &str, volume: &Value) -> bool {
     let Some(claim) = claim_name.or(template_name) else { return false };
 
     let mut words = [claim, volume_name].into_iter().flat_map(significant_words);
-    !words.any(|word| Volume::OTHER_FILES.contains(&word))
+    !words.any(|word| Volume::NON_DATA_WORDS.contains(&word))
 }
 
 impl ManifestFacts<'_> {
     /// Counts the objects that may mount a claim in the server's namespace.
     fn count_claim_users(&self, server: &Server, claim: &str) -> usize {
         let namespace = &server.id.workload.namespace;
-        let objects = self.set.manifests.objects.iter();
+        let objects = self.objects.manifests.objects.iter();
         objects
             // A custom kind may create pods in any namespace.
             .filter(|object| object.namespace() == *namespace || !is_built_in(object.api_version()))
@@ -124,7 +124,7 @@ impl ManifestFacts<'_> {
     /// other application. `None` unless there is exactly one.
     pub(super) fn intended_claim(&self, server: &Server) -> Option<&Object> {
         let pod_labels = self.workload(server)?.labels();
-        let claims = self.set.of_kind(CLAIM_KIND, &server.id.workload.namespace);
+        let claims = self.objects.of_kind(CLAIM_KIND, &server.id.workload.namespace);
         let mut candidates = claims
             .iter()
             .filter(|claim| self.is_named_for(server, claim.name()))
@@ -135,7 +135,7 @@ impl ManifestFacts<'_> {
         if candidates.next().is_some() {
             return None;
         }
-        self.set.get(&claim.key())
+        self.objects.get(&claim.key())
     }
 
     fn is_labelled_for_another_app(
@@ -193,7 +193,7 @@ impl ManifestFacts<'_> {
         let workload = &server.id.workload;
         for suffix in ["data", "redis-data", "data-2"] {
             let name = format!("{}-{suffix}", workload.name);
-            let exists = self.set.named(CLAIM_KIND, &workload.namespace, &name).is_some();
+            let exists = self.objects.named(CLAIM_KIND, &workload.namespace, &name).is_some();
             if !exists && self.count_claim_users(server, &name) == 0 {
                 return Some(name);
             }
@@ -215,7 +215,7 @@ impl ManifestFacts<'_> {
         // A word such as "backup" suggests other files, unless the workload has it in its name too.
         let workload_words = significant_words(&server.id.workload.name);
         let mut words = [claim, text(mount, "/mountPath")].into_iter().flat_map(significant_words);
-        !words.any(|word| Volume::OTHER_FILES.contains(&word) && !workload_words.contains(word))
+        !words.any(|word| Volume::NON_DATA_WORDS.contains(&word) && !workload_words.contains(word))
     }
 
     /// Returns the name of the claim or claim template behind a volume of the server's pod. `None`
@@ -276,8 +276,8 @@ mod tests {
             id: "data-on-no-volume".into(),
             ..failed_start("Pod default/jobs".into(), String::new(), None)
         };
-        let edits =
-            repairs::edits(&parse(&yaml), &RedisUsage::default(), &finding).expect("a repair");
+        let edits = repairs::repair_edits_of_rule(&parse(&yaml), &RedisUsage::default(), &finding)
+            .expect("a repair");
         let volume = Roles::of(&parse(&Edit::apply(&yaml, &edits).expect("edits that fit")))
             .redis
             .remove(0)

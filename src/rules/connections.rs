@@ -32,11 +32,11 @@ const SWITCHED_OFF: CauseRule = CauseRule {
     explanation: "An application has the address of a Redis and a switch that keeps it from \
                   connecting. No other client in the manifests reaches that Redis.",
     fix: "Turn the switch on, or remove the Redis if nothing else uses it.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_HOST: redis, REDIS_ENABLED: 'false'}",
         "application: {REDIS_HOST: redis, REDIS_ENABLED: 'true'}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const URL_INVALID: CauseRule = CauseRule {
@@ -46,11 +46,11 @@ const URL_INVALID: CauseRule = CauseRule {
     explanation: "Most client libraries refuse such a URL, or take a part of the password for the \
                   host.",
     fix: "Write `redis://user:password@host:port/database`, with the password percent-encoded.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_URL: 'redis://redis:tcp'}",
         "application: {REDIS_URL: 'redis://redis:6379'}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 pub(super) const HOST_NOT_FOUND: CauseRule = CauseRule {
@@ -61,11 +61,11 @@ pub(super) const HOST_NOT_FOUND: CauseRule = CauseRule {
                   applications reach the Redis of these manifests, because the Service may be \
                   deployed from elsewhere.",
     fix: "Give the application the name of a Service that selects Redis.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_HOST: redis-master}",
         "application: {REDIS_HOST: redis.example.org}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const WRONG_PORT: CauseRule = CauseRule {
@@ -75,11 +75,11 @@ const WRONG_PORT: CauseRule = CauseRule {
     explanation: "An application connects to the port of the Service. In Docker Compose it \
                   connects to the port of the container, not to the published one.",
     fix: "Give the application a port that leads to Redis.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_URL: 'redis://redis:6380'}",
         "application: {REDIS_URL: 'redis://redis:6379'}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const TLS_MISMATCH: CauseRule = CauseRule {
@@ -88,11 +88,11 @@ const TLS_MISMATCH: CauseRule = CauseRule {
     category: Category::Client,
     explanation: "A port of Redis speaks either TLS or plain text.",
     fix: "Use `rediss://` for the `tls-port` of Redis, and `redis://` for its `port`.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_URL: 'rediss://redis'}",
         "application: {REDIS_URL: 'redis://redis'}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const BLOCKED: CauseRule = CauseRule {
@@ -102,12 +102,12 @@ const BLOCKED: CauseRule = CauseRule {
     explanation: "A NetworkPolicy drops what it does not admit. In Docker Compose, services reach \
                   each other only on a common network.",
     fix: "Admit the application in the policy, or put both services on one network.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {matchLabels: \
          {tier: backend}}}]}]}",
         "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {}}]}]}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const CANNOT_LOG_IN: CauseRule = CauseRule {
@@ -116,11 +116,11 @@ const CANNOT_LOG_IN: CauseRule = CauseRule {
     category: Category::Client,
     explanation: "Redis answers the application with `NOAUTH` or `WRONGPASS`.",
     fix: "Give the application the user and password of Redis, from the same Secret or variable.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_URL: 'redis://redis'}\nredis.conf: requirepass example",
         "application: {REDIS_URL: 'redis://:example@redis'}\nredis.conf: requirepass example",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const WRONG_DATABASE: CauseRule = CauseRule {
@@ -130,11 +130,11 @@ const WRONG_DATABASE: CauseRule = CauseRule {
     explanation: "Redis has the databases 0 to 15, unless `databases` sets another number. A \
                   Redis Cluster has only database 0.",
     fix: "Give the application a database that Redis has, or raise `databases`.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_URL: 'redis://redis/16'}",
         "application: {REDIS_URL: 'redis://redis/15'}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const ACL_USER_LOST: CauseRule = CauseRule {
@@ -145,13 +145,13 @@ const ACL_USER_LOST: CauseRule = CauseRule {
     fix: "Define the user where each Redis reads it at its start: a line `user NAME …` with the \
           rules of its `ACL SETUSER`. Put it into the ACL file if Redis has one, and otherwise \
           into the config file. Keep that file in a Secret.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL \
          SETUSER shop on",
         "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL \
          SETUSER shop on\nredis.conf: user shop on >example ~* +@all",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const REACHES_REPLICA: CauseRule = CauseRule {
@@ -162,13 +162,13 @@ const REACHES_REPLICA: CauseRule = CauseRule {
                   replica, so its name is no address for writing.",
     fix: "Let the application find the master through the Sentinels, or through a proxy that \
           follows it.",
-    example: Some([
+    bad_and_good_example: Some([
         "application: {REDIS_HOST: redis-0.redis}\nservice: {clusterIP: None}\nsentinel.conf: \
          sentinel monitor m 10.0.0.1 6379 2",
         "application: {REDIS_SENTINELS: 'redis-0.redis:26379'}\nservice: {clusterIP: \
          None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 pub(super) const RULES: &[CauseRule] = &[
@@ -291,7 +291,7 @@ fn has_unreadable_port(facts: &ManifestFacts<'_>, connection: &AppConnection) ->
     let is_about_port_of_redis =
         fault.kind == ConnectionFaultKind::Port && dial.server == facts.redis.server.id.workload;
     is_about_port_of_redis
-        && facts.set.get(&dial.service).is_some_and(|service| !service.misfits().is_empty())
+        && facts.objects.get(&dial.service).is_some_and(|service| !service.misfits().is_empty())
 }
 
 /// Returns a draft if a network plugin's own policy may block the connection. A run says nothing
@@ -313,7 +313,7 @@ fn plugin_policy_draft(
     let explanation = Explanation { why, ..Explanation::default() }
         .at(policy.place.clone())
         .predicted()
-        .fails(source);
+        .mark_as_failure(source);
 
     let mut draft = connection_draft(connection, Some(ConnectionFaultKind::Blocked), explanation);
     draft.finding.events = Vec::from_iter(observation.and_then(|observation| observation.event));
@@ -381,7 +381,8 @@ fn fix_for_host(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option
 
 /// Whether this line of a kustomization adds a label to a selector of a policy.
 fn is_added_label(facts: &ManifestFacts<'_>, place: &Place) -> bool {
-    let mut fields = facts.set.manifests.of_kind("NetworkPolicy").flat_map(|policy| &policy.places);
+    let mut fields =
+        facts.objects.manifests.of_kind("NetworkPolicy").flat_map(|policy| &policy.places);
     is_kustomization_file(&place.file)
         && fields.any(|(pointer, origin)| origin == place && pointer.contains("/matchLabels/"))
 }
@@ -399,7 +400,7 @@ fn host_of_only_redis(facts: &ManifestFacts<'_>, connection: &AppConnection) -> 
         return None;
     }
     if facts.is_compose(server) {
-        return Some(facts.object()?.written_name().to_owned());
+        return Some(facts.redis_workload()?.written_name().to_owned());
     }
 
     // Prefer a Service that is not headless.
@@ -429,9 +430,9 @@ fn predicted_failure(connection: &AppConnection) -> Option<FindingDraft> {
 
     let explanation = Explanation { why, ..Explanation::default() }.at(place.clone()).predicted();
     let explanation = match kind {
-        ConnectionFaultKind::SwitchedOff => explanation.rests_on(source.clone()),
+        ConnectionFaultKind::SwitchedOff => explanation.with_fact_source(source.clone()),
         _ if kind.needs_restart_or_failover() => explanation,
-        _ => explanation.fails(source.clone()),
+        _ => explanation.mark_as_failure(source.clone()),
     };
     Some(connection_draft(connection, Some(*kind), explanation))
 }
@@ -481,7 +482,7 @@ fn observed_failure(
     let explanation = Explanation { why, ..Explanation::default() }
         .at(place.clone())
         .quote(attempt.reason.as_deref())
-        .fails(source);
+        .mark_as_failure(source);
     Some(connection_draft(connection, kind, explanation))
 }
 
@@ -592,5 +593,5 @@ fn connection_draft(
     explanation.evidence.clear();
     explanation.subject = connection.workload.to_string();
     explanation.sources.extend(connection.sources.relevant_to(kind).cloned());
-    FindingDraft::new(rule_for(kind), explanation.hint_if(connection.is_assumed))
+    FindingDraft::new(rule_for(kind), explanation.only_hint_if(connection.is_assumed))
 }

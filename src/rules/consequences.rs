@@ -54,7 +54,7 @@ pub(super) enum SymptomRank {
 pub(super) fn sort_key(context: &SymptomContext<'_>) -> (bool, SymptomRank) {
     let rank = match context.problem().map(|problem| problem.kind) {
         Some(Kind::Crash | Kind::Protected | Kind::Unschedulable) => SymptomRank::CannotRun,
-        Some(Kind::NotReady) if context.member().is_some_and(Member::answers) => {
+        Some(Kind::NotReady) if context.affected_member().is_some_and(Member::answers) => {
             SymptomRank::AnswersButNotReady
         }
         Some(Kind::NotReady) => SymptomRank::NotAnswering,
@@ -134,7 +134,9 @@ fn problem_follows(
 
     // A pod that is not ready has no DNS name, so the other servers cannot find it.
     let sidecar_hides_pod = root_problem.kind == Kind::Crash
-        && root.member().is_some_and(|member| member.answers() && member.blocked_sidecar.is_some());
+        && root
+            .affected_member()
+            .is_some_and(|member| member.answers() && member.blocked_sidecar.is_some());
     let master_down = redis_down && effect.view().masters().next().is_none();
     let no_single_master = sidecar_hides_pod
         || master_down
@@ -196,7 +198,7 @@ fn cannot_reach_monitored_master(replica: &SymptomContext<'_>) -> bool {
     if !replica.has_problem(&[Kind::ReplicaNotSynced]) {
         return false;
     }
-    let Some(member) = replica.member() else { return false };
+    let Some(member) = replica.affected_member() else { return false };
 
     let unreachable_master =
         member.redis().filter(|redis| !redis.link_up).and_then(|redis| redis.follows.as_ref());
@@ -243,7 +245,7 @@ fn follows_from_rival_failovers(effect: &SymptomContext<'_>, rule: Option<&Cause
     let has_wrong_roles = match effect.symptom.kind {
         SymptomKind::NotRecovered(_) if effect.has_problem(&ROLE_PROBLEMS) => {
             view.masters().count() != 1
-                || view.monitors().any(|(_, monitor)| view.names_a_replica(monitor))
+                || view.monitors().any(|(_, monitor)| view.reports_replica_as_master(monitor))
         }
         SymptomKind::LostInFlight { two_masters, .. } => two_masters,
         SymptomKind::Lost { .. } => false,

@@ -99,7 +99,7 @@ impl<'a> SymptomContext<'a> {
     pub(super) fn is_down(&self) -> bool {
         // The kinds up to `NotReady` are those of a pod that is missing or does not serve.
         self.problem().is_some_and(|problem| problem.kind <= ProblemKind::NotReady)
-            && !self.member().is_some_and(|member| member.answers() && member.ready)
+            && !self.affected_member().is_some_and(|member| member.answers() && member.ready)
     }
 
     /// Returns the injected fault, if the symptom is about the failover that it should cause.
@@ -113,7 +113,7 @@ impl<'a> SymptomContext<'a> {
     }
 
     /// Returns the shard that lost writes, or `None` for any other symptom.
-    pub(super) fn shard(&self) -> Option<&'a ShardRecord> {
+    pub(super) fn shard_with_lost_writes(&self) -> Option<&'a ShardRecord> {
         match self.symptom.kind {
             SymptomKind::Lost { shard } | SymptomKind::LostInFlight { shard, .. } => {
                 self.observation.shards.get(shard)
@@ -123,7 +123,7 @@ impl<'a> SymptomContext<'a> {
     }
 
     /// Returns the shard that lost writes, if a restart can explain the loss.
-    pub(super) fn restarted_shard(&self) -> Option<&'a ShardRecord> {
+    pub(super) fn shard_with_loss_at_restart(&self) -> Option<&'a ShardRecord> {
         // If every master since the event was already running before it, none has loaded its data
         // from disk.
         let has_restarted_master = self
@@ -137,7 +137,7 @@ impl<'a> SymptomContext<'a> {
         let is_replicated = self.observation.before.view.replicas().next().is_some();
         match self.symptom.kind {
             SymptomKind::LostInFlight { two_masters, .. } if two_masters || is_replicated => None,
-            _ => self.shard(),
+            _ => self.shard_with_lost_writes(),
         }
     }
 
@@ -149,8 +149,8 @@ impl<'a> SymptomContext<'a> {
 
     /// Returns the shard that lost earlier writes at an upgrade, first as it was before the upgrade
     /// and then with its new master.
-    pub(super) fn upgraded_shard(&self) -> Option<(&'a ShardRecord, &'a ShardRecord)> {
-        let old = self.restarted_shard()?;
+    pub(super) fn shard_with_loss_at_upgrade(&self) -> Option<(&'a ShardRecord, &'a ShardRecord)> {
+        let old = self.shard_with_loss_at_restart()?;
         if !self.lost_earlier_writes() {
             return None;
         }
@@ -172,7 +172,7 @@ impl<'a> SymptomContext<'a> {
 
     /// Returns the pod from which the shard's data was read back after the event.
     fn read_back_pod(&self) -> Option<&'a String> {
-        let read_back = self.shard()?.read_back.as_ref()?;
+        let read_back = self.shard_with_lost_writes()?.read_back.as_ref()?;
         Some(&read_back.pod)
     }
 
@@ -194,7 +194,7 @@ impl<'a> SymptomContext<'a> {
 
     /// Returns the member with the problem. For other symptoms, returns the master that the event
     /// hit, as it was before the event.
-    pub(super) fn member(&self) -> Option<&'a Member> {
+    pub(super) fn affected_member(&self) -> Option<&'a Member> {
         if let Some(problem) = self.problem() {
             // Prefer the problem's own container to any other of its pod.
             let in_pod = self.view().members.iter().filter(|member| member.pod == problem.pod);
@@ -207,7 +207,7 @@ impl<'a> SymptomContext<'a> {
     }
 
     fn pod_hit_by_event(&self) -> Option<&'a String> {
-        if let Some(shard) = self.shard() {
+        if let Some(shard) = self.shard_with_lost_writes() {
             return Some(&shard.pod);
         }
         if let Some(fault) = self.fault() {
@@ -226,7 +226,7 @@ impl<'a> SymptomContext<'a> {
 
     /// Returns the server with the symptom, or else the Redis under test.
     pub(super) fn server(&self) -> &'a Server {
-        match (self.member(), self.problem()) {
+        match (self.affected_member(), self.problem()) {
             (Some(member), _) => self.facts.server_of(member),
             (None, Some(problem)) => self.facts.server(&problem.workload, &problem.container),
             (None, None) => &self.facts.redis.server,
@@ -234,24 +234,24 @@ impl<'a> SymptomContext<'a> {
     }
 
     /// Returns the line of one of the server's settings.
-    pub(super) fn setting(&self, name: &str) -> Option<Place> {
-        ManifestFacts::setting(self.server(), name)
+    pub(super) fn place_of_setting(&self, name: &str) -> Option<Place> {
+        ManifestFacts::place_of_setting(self.server(), name)
     }
 
     /// Returns the line of a field of the server's container or pod.
-    pub(super) fn field(&self, field: &str) -> Option<Place> {
-        self.facts.field(self.server(), field)
+    pub(super) fn place_of_field(&self, field: &str) -> Option<Place> {
+        self.facts.place_of_field(self.server(), field)
     }
 
     /// Returns the line that makes the server a replica.
-    pub(super) fn replicaof(&self) -> Option<Place> {
-        self.setting("replicaof")
-            .or_else(|| self.facts.mention(self.server(), &["replicaof", "slaveof"]))
+    pub(super) fn place_of_replicaof(&self) -> Option<Place> {
+        self.place_of_setting("replicaof")
+            .or_else(|| self.facts.line_mentioning(self.server(), &["replicaof", "slaveof"]))
     }
 
     /// Returns the member's logs, oldest first.
     pub(super) fn logs(&self) -> impl DoubleEndedIterator<Item = &'a ContainerLog> {
-        let member = self.member();
+        let member = self.affected_member();
         self.observation.logs.iter().filter(move |log| {
             member.is_some_and(|member| log.pod == member.pod && log.container == member.container)
         })
@@ -291,7 +291,8 @@ impl<'a> SymptomContext<'a> {
             return Some(error);
         }
 
-        let mut reply = self.member().and_then(|member| member.redis()?.refuses.as_deref());
+        let mut reply =
+            self.affected_member().and_then(|member| member.redis()?.refuses.as_deref());
         if reply.is_none() && self.is_not_recovered() {
             reply = self.write_errors().next_back();
         }
@@ -332,7 +333,7 @@ impl<'a> SymptomContext<'a> {
     pub(super) fn voter_count(&self) -> u64 {
         let event = self.observation.event;
         let isolates_master =
-            event.is_some_and(|event| event.traits().master == Some(MasterFault::Isolated));
+            event.is_some_and(|event| event.traits().master_fault == Some(MasterFault::Isolated));
         let isolated_pods: &[String] = match self.fault() {
             Some(fault) if isolates_master => &fault.pods,
             _ => &[],
@@ -345,7 +346,7 @@ impl<'a> SymptomContext<'a> {
     /// Returns the monitored masters as the Sentinel with the problem reports them. If the problem
     /// names no Sentinel, returns the reports of all Sentinels.
     pub(super) fn monitors(&self) -> impl Iterator<Item = (&'a Member, &'a MonitoredMaster)> {
-        let sentinel = self.member().filter(|member| member.is_sentinel);
+        let sentinel = self.affected_member().filter(|member| member.is_sentinel);
         self.view()
             .monitors()
             .filter(move |(member, _)| sentinel.is_none_or(|sentinel| sentinel.pod == member.pod))

@@ -85,12 +85,12 @@ impl FailedPod<'_> {
 
         let (image, place) = image_of(self.workload, container)
             .unwrap_or_else(|| (String::new(), self.workload.place.clone()));
-        if let Some(stand_in) = ImageStandIn::applied(self.applied, &image)
-            && let Some(lack) = stand_in.lacks_to_start(error, &self.log)
+        if let Some(stand_in) = ImageStandIn::for_applied_image(self.applied, &image)
+            && let Some(lack) = stand_in.find_start_gap(error, &self.log)
         {
             return CrashDiagnosis::StandIn { lack, place };
         }
-        if self.is_generated_init_container(container) && self.misses_a_program() {
+        if self.is_generated_init_container(container) && self.lacks_a_program() {
             return CrashDiagnosis::NoTools { image, place };
         }
 
@@ -110,7 +110,7 @@ impl FailedPod<'_> {
 
     /// Whether a program was not found. Container runtimes and shells report that in the same
     /// words.
-    fn misses_a_program(&self) -> bool {
+    fn lacks_a_program(&self) -> bool {
         self.log.iter().chain([&self.obstacle.words]).any(|line| line.contains("not found"))
     }
 
@@ -159,7 +159,7 @@ pub(crate) fn operator_key_assumption(
     // If the manifests themselves leave a reference unsatisfied, the error is real.
     if references
         .iter()
-        .any(|reference| reference.is_met(&index, &secret_generators) == Some(false))
+        .any(|reference| reference.is_satisfied_by(&index, &secret_generators) == Some(false))
     {
         return None;
     }

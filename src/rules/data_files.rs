@@ -14,7 +14,7 @@ use crate::{
 use std::path::{Path, PathBuf};
 
 /// Programs and words of the shell that change the content of no file, except by a redirection.
-const HARMLESS: &str = ": [ [[ awk base64 basename bc break case cat cd chgrp chmod chown \
+const HARMLESS_PROGRAMS: &str = ": [ [[ awk base64 basename bc break case cat cd chgrp chmod chown \
                         continue cut date declare df dig dirname done du echo envsubst esac exit \
                         export expr false fi for free function getent grep head hostname id jq \
                         kill local logger ls md5sum mkdir mktemp nc nproc nslookup pgrep ping \
@@ -106,21 +106,21 @@ impl DataFiles {
     pub(super) fn effect_of(&self, command: &ScriptCommand) -> DataFileEffect {
         let by_program = self.program_effect(command);
         let by_redirection =
-            self.on_paths(command, command.output.as_slice(), DataFileEffect::Unknown);
+            self.effect_on_paths(command, command.output.as_slice(), DataFileEffect::Unknown);
         by_program.max(by_redirection)
     }
 
     fn program_effect(&self, command: &ScriptCommand) -> DataFileEffect {
         // If it calls a script or function that could be read, those commands are judged by
         // themselves.
-        if command.is_followed {
+        if command.calls_recorded_script {
             return DataFileEffect::None;
         }
 
         let operands: Vec<String> =
             command.arguments().iter().filter(|word| !word.starts_with('-')).cloned().collect();
         match command.program() {
-            "rm" | "unlink" => self.on_paths(command, &operands, DataFileEffect::Removes),
+            "rm" | "unlink" => self.effect_on_paths(command, &operands, DataFileEffect::Removes),
             // Our own fix that turns on the append-only file converts the snapshot in this way.
             "mv" if operands == ["temp.rdb", "appendonly.aof"] => DataFileEffect::None,
             "mv" | "cp" | "ln" | "install" => self.copy_effect(command, &operands),
@@ -131,11 +131,11 @@ impl DataFiles {
             }
             "sed" if may_edit_in_place(command) => {
                 let edited_file = operands.last().cloned();
-                self.on_paths(command, edited_file.as_slice(), DataFileEffect::Unknown)
+                self.effect_on_paths(command, edited_file.as_slice(), DataFileEffect::Unknown)
             }
             "sed" => DataFileEffect::None,
             "tee" | "truncate" | "openssl" | "sort" => {
-                self.on_paths(command, &operands, DataFileEffect::Unknown)
+                self.effect_on_paths(command, &operands, DataFileEffect::Unknown)
             }
             "find" => self.find_effect(command),
             "xargs" if operands.first().is_some_and(|program| is_harmless(program)) => {
@@ -180,11 +180,11 @@ impl DataFiles {
         written_paths.push(target.clone());
 
         let on_sources = if command.program() == "mv" {
-            self.on_paths(command, sources, DataFileEffect::Moves)
+            self.effect_on_paths(command, sources, DataFileEffect::Moves)
         } else {
             DataFileEffect::None
         };
-        on_sources.max(self.on_paths(command, &written_paths, DataFileEffect::Unknown))
+        on_sources.max(self.effect_on_paths(command, &written_paths, DataFileEffect::Unknown))
     }
 
     /// Returns the effect of `find FOLDER …`. Only `-name`, `-type f`, `-mindepth 1` and `-delete`
@@ -202,15 +202,15 @@ impl DataFiles {
         for option in words[1..].chunks(2) {
             match option {
                 ["-name", pattern] if pattern.contains('$') => {
-                    return self.on_path(command, folder, DataFileEffect::Unknown);
+                    return self.effect_on_path(command, folder, DataFileEffect::Unknown);
                 }
                 ["-name", pattern] if self.has_name_matching(pattern) => {}
                 ["-name", _] => effect = DataFileEffect::None,
                 ["-type", "f"] | ["-mindepth", "1"] | ["-delete"] => {}
-                _ => return self.on_path(command, folder, DataFileEffect::Unknown),
+                _ => return self.effect_on_path(command, folder, DataFileEffect::Unknown),
             }
         }
-        self.on_path(command, folder, effect)
+        self.effect_on_path(command, folder, effect)
     }
 
     fn has_name_matching(&self, pattern: &str) -> bool {
@@ -221,8 +221,8 @@ impl DataFiles {
             .any(|name| glob.matches(name))
     }
 
-    /// Returns the worst result of [`Self::on_path`] for these words.
-    fn on_paths(
+    /// Returns the worst result of [`Self::effect_on_path`] for these words.
+    fn effect_on_paths(
         &self,
         command: &ScriptCommand,
         words: &[String],
@@ -231,14 +231,14 @@ impl DataFiles {
         words
             .iter()
             .flat_map(|word| expand_braces(word))
-            .map(|word| self.on_path(command, &word, effect))
+            .map(|word| self.effect_on_path(command, &word, effect))
             .max()
             .unwrap_or(DataFileEffect::None)
     }
 
     /// Returns `effect` if the word is a path or a pattern for a data file. If that depends on a
     /// variable, the effect is at most unknown.
-    fn on_path(
+    fn effect_on_path(
         &self,
         command: &ScriptCommand,
         word: &str,
@@ -278,8 +278,10 @@ impl DataFiles {
 }
 
 fn is_harmless(program: &str) -> bool {
-    HARMLESS.split(' ').any(|known| known == program)
-        || ["-server", "-sentinel"].iter().any(|suffix| products::is_redis_with(program, suffix))
+    HARMLESS_PROGRAMS.split(' ').any(|known| known == program)
+        || ["-server", "-sentinel"]
+            .iter()
+            .any(|suffix| products::is_redis_with_suffix(program, suffix))
 }
 
 fn is_harmless_cli_call(command: &ScriptCommand) -> bool {
@@ -306,7 +308,7 @@ fn is_recursive(command: &ScriptCommand) -> bool {
 fn is_for_server(argument: &str) -> bool {
     argument.starts_with('-')
         || argument.ends_with(".conf")
-        || products::is_redis_with(argument, "-server")
+        || products::is_redis_with_suffix(argument, "-server")
 }
 
 /// Expands the first braces as a shell does: `a/{b,c}` stands for `a/b` and `a/c`.

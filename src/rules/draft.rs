@@ -13,7 +13,7 @@ use crate::{
         push_new,
         severity::{FindingImpact, severity},
     },
-    verdicts::finding::{ASSUMES, Basis, Finding, Fix},
+    verdicts::finding::{ASSUMPTION_PREFIX, Basis, Finding, Fix},
 };
 
 /// The first words that get a capital letter. Any other may be the name of a pod or a setting,
@@ -35,8 +35,10 @@ impl FindingDraft {
     pub(super) fn new(rule: &CauseRule, explanation: Explanation) -> Self {
         let text = sentence(&explanation.why, explanation.quote.as_deref());
         let advice = explanation.fix.unwrap_or_else(|| rule.fix.to_owned());
-        let fix =
-            Fix { kind: explanation.fix_kind, ..Fix::advice(advice, !explanation.endangers_data) };
+        let fix = Fix {
+            kind: explanation.fix_kind,
+            ..Fix::advice(advice, !explanation.fix_endangers_data)
+        };
 
         let finding = Finding {
             title: Some(rule.title.to_owned()),
@@ -132,7 +134,7 @@ impl FindingDraft {
         }
 
         if !guesses.is_empty() {
-            finding.text += &format!("{ASSUMES}{}.", guesses.join(", and that "));
+            finding.text += &format!("{ASSUMPTION_PREFIX}{}.", guesses.join(", and that "));
         }
         finding
     }

@@ -27,7 +27,7 @@ pub(super) struct Explanation {
     pub(super) fix: Option<String>,
     pub(super) fix_kind: Option<FixKind>,
     /// Whether applying the fix puts existing data at risk.
-    pub(super) endangers_data: bool,
+    pub(super) fix_endangers_data: bool,
     /// Whether the cause is predicted rather than observed in a run.
     pub(super) predicted: bool,
     /// How serious the cause is if all its facts are true.
@@ -57,7 +57,7 @@ impl Explanation {
     }
 
     /// Blames another object, at one of its fields.
-    pub(super) fn about(self, object: &Object, pointer: &str) -> Self {
+    pub(super) fn blame_object(self, object: &Object, pointer: &str) -> Self {
         Self { subject: object.key().to_string(), ..self.at(object.place_of(pointer)) }
     }
 
@@ -71,7 +71,7 @@ impl Explanation {
     }
 
     /// Adds the state of each Redis and Sentinel to the evidence.
-    pub(super) fn with_roles(mut self, view: &HealthView) -> Self {
+    pub(super) fn with_member_states(mut self, view: &HealthView) -> Self {
         self.evidence.extend(view.members.iter().map(ToString::to_string));
         self
     }
@@ -86,8 +86,8 @@ impl Explanation {
     }
 
     /// Marks the fix as unsafe for existing data.
-    pub(super) fn endangers_data(self) -> Self {
-        Self { endangers_data: true, ..self }
+    pub(super) fn fix_endangers_data(self) -> Self {
+        Self { fix_endangers_data: true, ..self }
     }
 
     /// Marks the cause as predicted from the manifests, and not observed in a run.
@@ -101,19 +101,19 @@ impl Explanation {
 
     /// Marks the cause as a failure: the manifests do not do what they set out to do. `source`
     /// says how that is known.
-    pub(super) fn fails(self, source: FactSource) -> Self {
-        Self { impact: FindingImpact::Failure, ..self.rests_on(source) }
+    pub(super) fn mark_as_failure(self, source: FactSource) -> Self {
+        Self { impact: FindingImpact::Failure, ..self.with_fact_source(source) }
     }
 
     /// Adds the source of a further fact.
-    pub(super) fn rests_on(mut self, source: FactSource) -> Self {
+    pub(super) fn with_fact_source(mut self, source: FactSource) -> Self {
         self.sources.push(source);
         self
     }
 
     /// Lowers the impact to a hint if `is_hint`, that is, if nothing shows that the cause matters
     /// for this Redis.
-    pub(super) fn hint_if(self, is_hint: bool) -> Self {
+    pub(super) fn only_hint_if(self, is_hint: bool) -> Self {
         if is_hint { Self { impact: FindingImpact::Hint, ..self } } else { self }
     }
 

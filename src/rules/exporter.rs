@@ -14,7 +14,7 @@ use crate::{
 const JSON_SINCE: [u32; 2] = [1, 20];
 
 /// Explains the first exporter of the Redis under test that has a bare password in its file.
-pub(super) fn bare_password_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+pub(super) fn explain_bare_password_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     facts
         .roles
         .exporters
@@ -39,11 +39,12 @@ fn explain(facts: &ManifestFacts<'_>, id: &ContainerId) -> Option<Explanation> {
         return None;
     }
 
-    let object = facts.set.get(&id.workload)?;
+    let object = facts.objects.get(&id.workload)?;
     let container =
         Workload::of(object)?.containers().find(|container| container.pointer == id.pointer)?;
     let path = password_file(facts, &container)?;
-    let file = facts.set.mounted_files(&container).into_iter().find(|file| file.path == path)?;
+    let file =
+        facts.objects.mounted_files(&container).into_iter().find(|file| file.path == path)?;
 
     let content = file.content.trim();
     // `STAND_IN_PASSWORD` replaces a password that the Compose files leave unset.
@@ -59,12 +60,16 @@ fn explain(facts: &ManifestFacts<'_>, id: &ContainerId) -> Option<Explanation> {
         id.name
     );
     let explanation = facts
-        .warn(why)
-        .about(object, &id.pointer)
+        .blame_redis(why)
+        .blame_object(object, &id.pointer)
         .fix("Give the exporter `REDIS_PASSWORD` instead of a password file.");
     // An exporter in the pod of Redis makes this a failure, and not only a warning.
     let keeps_redis_unready = id.workload == facts.redis.server.id.workload;
-    Some(if keeps_redis_unready { explanation.fails(FactSource::Written) } else { explanation })
+    Some(if keeps_redis_unready {
+        explanation.mark_as_failure(FactSource::Written)
+    } else {
+        explanation
+    })
 }
 
 /// Whether the image is known to need the map. A tag without a version counts as recent.
@@ -82,7 +87,7 @@ fn needs_json(id: &ContainerId) -> bool {
 /// Returns the path of the password file that the exporter reads. It reads none if it has a
 /// password, which a script or `envFrom` may give it.
 fn password_file(facts: &ManifestFacts<'_>, container: &Container<'_>) -> Option<String> {
-    let environment = facts.set.environment(container);
+    let environment = facts.objects.environment(container);
     let variable = |name: &str| environment.iter().find(|variable| variable.name == name);
     let arguments: Vec<&str> = container
         .items("args")

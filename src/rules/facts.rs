@@ -27,7 +27,7 @@ const COMMAND_FIELDS: [&str; 4] =
 
 /// The manifests of one run.
 pub(crate) struct ManifestFacts<'a> {
-    pub(crate) set: &'a ObjectIndex<'a>,
+    pub(crate) objects: &'a ObjectIndex<'a>,
     /// The containers that run Redis, Sentinel, exporters and clients.
     pub(crate) roles: &'a Roles,
     /// The Redis under test.
@@ -45,7 +45,7 @@ impl<'a> ManifestFacts<'a> {
         redis: &'a roles::Redis,
         usage: &'a RedisUsage,
     ) -> Self {
-        Self { set, roles, redis, usage, own_scripts: OnceLock::new() }
+        Self { objects: set, roles, redis, usage, own_scripts: OnceLock::new() }
     }
 
     /// Returns the server in this container. Falls back to the first server of the workload, and
@@ -77,7 +77,7 @@ impl<'a> ManifestFacts<'a> {
     }
 
     pub(super) fn workload(&self, server: &Server) -> Option<Workload<'a>> {
-        Workload::of(self.set.get(&server.id.workload)?)
+        Workload::of(self.objects.get(&server.id.workload)?)
     }
 
     pub(super) fn container(&self, server: &Server) -> Option<Container<'a>> {
@@ -85,7 +85,7 @@ impl<'a> ManifestFacts<'a> {
     }
 
     pub(super) fn is_compose(&self, server: &Server) -> bool {
-        self.set.get(&server.id.workload).is_some_and(Object::is_of_compose)
+        self.objects.get(&server.id.workload).is_some_and(Object::is_of_compose)
     }
 
     /// Rewrites a finding in the terms of Compose, if the Redis under test is a Compose service.
@@ -94,7 +94,7 @@ impl<'a> ManifestFacts<'a> {
             return;
         }
 
-        let names = ComposeNames::for_set(self.set.manifests);
+        let names = ComposeNames::for_set(self.objects.manifests);
         let translate = |text: &str| in_compose_words(&names.restore(text));
         finding.text = translate(&finding.text);
         if let Some(title) = &mut finding.title {
@@ -107,17 +107,18 @@ impl<'a> ManifestFacts<'a> {
 
     /// Finds a Service by its name, preferably in the namespace under test.
     pub(super) fn service(&self, name: &str) -> Option<&'a Object> {
-        let named = self.set.manifests.of_kind("Service").filter(|service| service.name() == name);
+        let named =
+            self.objects.manifests.of_kind("Service").filter(|service| service.name() == name);
         named.min_by_key(|service| service.namespace() != self.redis.server.id.workload.namespace)
     }
 
     /// Returns the line of a field of the workload, or of the nearest field above it.
-    pub(super) fn workload_field(&self, server: &Server, pointer: &str) -> Option<Place> {
-        Some(self.set.get(&server.id.workload)?.place_of(pointer))
+    pub(super) fn place_of_workload_field(&self, server: &Server, pointer: &str) -> Option<Place> {
+        Some(self.objects.get(&server.id.workload)?.place_of(pointer))
     }
 
     /// Returns the line of a field that the container, or else its pod, sets.
-    pub(super) fn field(&self, server: &Server, field: &str) -> Option<Place> {
+    pub(super) fn place_of_field(&self, server: &Server, field: &str) -> Option<Place> {
         let workload = self.workload(server)?;
         let pointers =
             [format!("{}/{field}", server.id.pointer), format!("{}/{field}", workload.pod_spec())];
@@ -128,13 +129,14 @@ impl<'a> ManifestFacts<'a> {
     }
 
     /// Returns the line of the setting in force, or `None` if the config does not have it.
-    pub(super) fn setting(server: &Server, name: &str) -> Option<Place> {
+    pub(super) fn place_of_setting(server: &Server, name: &str) -> Option<Place> {
         server.config.setting(name).map(|setting| setting.place.clone())
     }
 
     /// Returns the line of the setting in force, or else that of a script that mentions it.
-    pub(super) fn setting_or_mention(&self, server: &Server, name: &str) -> Option<Place> {
-        Self::setting(server, name).or_else(|| self.mention(server, &[&format!("{name} ")]))
+    pub(super) fn place_of_setting_or_mention(&self, server: &Server, name: &str) -> Option<Place> {
+        Self::place_of_setting(server, name)
+            .or_else(|| self.line_mentioning(server, &[&format!("{name} ")]))
     }
 
     /// Returns the `sentinel NAME …` setting in force.
@@ -143,10 +145,10 @@ impl<'a> ManifestFacts<'a> {
     }
 
     /// Returns the line of `sentinel monitor`, in the config or else in a script.
-    pub(super) fn monitor_line(&self, server: &Server) -> Option<Place> {
+    pub(super) fn place_of_monitor_line(&self, server: &Server) -> Option<Place> {
         Self::sentinel_setting(server, "monitor")
             .map(|setting| setting.place.clone())
-            .or_else(|| self.mention(server, &["sentinel monitor"]))
+            .or_else(|| self.line_mentioning(server, &["sentinel monitor"]))
     }
 
     /// Returns the scripts of a server's init containers, and then that of its own container.
@@ -160,7 +162,7 @@ impl<'a> ManifestFacts<'a> {
 
     fn parse_scripts(&self, server: &Server) -> Arc<[Script]> {
         let scripts = match self.container(server) {
-            Some(container) => Script::read_up_to(self.set, &container),
+            Some(container) => Script::read_up_to(self.objects, &container),
             None => Vec::new(),
         };
         Arc::from(scripts)
@@ -183,10 +185,10 @@ impl<'a> ManifestFacts<'a> {
             .any(|script| settings.iter().any(|setting| !script.lines_with(setting).is_empty()))
     }
 
-    /// Returns the first of [`Self::lines`] that has one of these lower-case texts. Use it only to
-    /// choose the line to show, never to decide whether a rule applies.
-    pub(super) fn mention(&self, server: &Server, texts: &[&str]) -> Option<Place> {
-        self.lines(server)
+    /// Returns the first of [`Self::command_and_file_lines`] that has one of these lower-case
+    /// texts. Use it only to choose the line to show, never to decide whether a rule applies.
+    pub(super) fn line_mentioning(&self, server: &Server, texts: &[&str]) -> Option<Place> {
+        self.command_and_file_lines(server)
             .into_iter()
             .find(|(line, _)| logs::has_any(&line.to_lowercase(), texts))
             .map(|(_, place)| place)
@@ -196,13 +198,13 @@ impl<'a> ManifestFacts<'a> {
     /// containers, without comments. They may hold secrets.
     ///
     /// This is the text that a repair edits. A rule decides from [`Self::scripts`] instead.
-    pub(crate) fn lines(&self, server: &Server) -> Vec<(String, Place)> {
+    pub(crate) fn command_and_file_lines(&self, server: &Server) -> Vec<(String, Place)> {
         let Some(workload) = self.workload(server) else { return Vec::new() };
 
         let mut lines = Vec::new();
         for container in workload.containers() {
             if container.init || container.pointer == server.id.pointer {
-                lines.extend(container_lines(self.set, &container));
+                lines.extend(container_lines(self.objects, &container));
             }
         }
         lines.retain(|(line, _)| !line.starts_with('#'));

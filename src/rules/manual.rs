@@ -17,7 +17,7 @@ pub(crate) fn explain(id: &str) -> Option<String> {
     let rule = CauseRule::with_id(id)?;
 
     let mut text = format!("## {id}\n\n{}\n", rule.explanation);
-    if let Some([example, near_miss]) = rule.example {
+    if let Some([example, near_miss]) = rule.bad_and_good_example {
         text += &format!(
             "\n`check` reports:\n\n```yaml\n{example}\n```\n\nIt does not \
              report:\n\n```yaml\n{near_miss}\n```\n"

@@ -62,9 +62,9 @@ pub(crate) use repairs::{
     concerned_redis, guard, is_sentinel_option, new_findings, repair, try_advice,
 };
 pub(crate) use stand_ins::{ImageStandIn, StandInGap};
-pub(crate) use start::{refused_service, repaired_build, repaired_in_copy};
+pub(crate) use start::{mark_repaired_in_copy, refused_service_finding, repaired_build_finding};
 pub(crate) use start_script::ADVICE as START_SCRIPT_ADVICE;
-pub(crate) use uses::{fold_losses, priority, tolerates_loss};
+pub(crate) use uses::{merge_loss_findings, priority, tolerates_loss};
 pub(crate) use workers::worker_finding;
 
 /// A known cause of failures, with the functions that detect and repair it.
@@ -92,22 +92,22 @@ struct CauseRule {
     check: fn(&ManifestFacts<'_>) -> Option<Explanation>,
     /// Like `check`, for a loose end: something that the manifests declare, but whose counterpart
     /// they lack.
-    explain_end: fn(&ManifestFacts<'_>, &LooseEnd<'_>) -> Option<Explanation>,
+    explain_loose_end: fn(&ManifestFacts<'_>, &LooseEnd<'_>) -> Option<Explanation>,
     /// Returns a risk that depends on timing or on the scheduler, with the event at which it can
     /// strike. A run of that event may pass by luck, and so cannot refute it.
-    race: fn(&ManifestFacts<'_>) -> Option<Explanation>,
+    timing_risk: fn(&ManifestFacts<'_>) -> Option<Explanation>,
     /// If this cause is predicted, the manifests alone cannot show that Redis keeps its data at
     /// these events. Only a run can.
-    doubts: &'static [Event],
+    doubtful_events: &'static [Event],
     /// Two changes to healthy manifests: one that makes `predict` or `check` fire, and one that
     /// nearly does. See `checks/tests/mod.rs`.
-    example: Option<[&'static str; 2]>,
+    bad_and_good_example: Option<[&'static str; 2]>,
     /// Returns the edits that the command `fix` tries. The advice of a finding also takes its
     /// cautions and its Helm values from them.
     repair: Option<RepairFn>,
     /// Returns edits that follow the advice, for a cause that the command `fix` cannot repair. They
     /// are only tried in memory, so they may invent a value.
-    sketch: Option<RepairFn>,
+    trial_repair: Option<RepairFn>,
 }
 
 /// Returns the edits that remove the cause of a finding, or `None` if it knows none.
@@ -116,7 +116,7 @@ type RepairFn = fn(&ManifestFacts<'_>, &Finding) -> Option<Vec<Edit>>;
 impl CauseRule {
     /// The rule that reports the symptoms that no other rule confirms. Its functions detect
     /// nothing, so the other rules also use it as the default for the fields that they do not set.
-    const UNKNOWN: Self = Self {
+    const FALLBACK: Self = Self {
         id: rule_ids::CAUSE_UNKNOWN,
         title: "Something went wrong, and no rule knows why",
         category: Category::General,
@@ -128,17 +128,17 @@ impl CauseRule {
         inspect: |_, _| Vec::new(),
         explain_sign: |_, _| None,
         check: |_| None,
-        explain_end: |_, _| None,
-        race: |_| None,
-        doubts: &[],
-        example: None,
+        explain_loose_end: |_, _| None,
+        timing_risk: |_| None,
+        doubtful_events: &[],
+        bad_and_good_example: None,
         repair: None,
-        sketch: None,
+        trial_repair: None,
     };
 
     fn all() -> impl Iterator<Item = &'static Self> {
         causes::RULES.iter().chain(connections::RULES).chain(workers::RULES).chain([
-            &Self::UNKNOWN,
+            &Self::FALLBACK,
             &start::RULE,
             &not_restarted::RULE,
         ])
@@ -200,7 +200,7 @@ fn predict_race(
     facts: &ManifestFacts<'_>,
     observation: &EventObservation,
 ) -> Option<Explanation> {
-    let mut race = (rule.race)(facts)?;
+    let mut race = (rule.timing_risk)(facts)?;
     if race.impact == FindingImpact::Hint {
         return None;
     }
@@ -259,7 +259,7 @@ fn explain_symptoms(
             }
             None => {
                 let (rule, explanation) = confirmed
-                    .unwrap_or_else(|| (&CauseRule::UNKNOWN, explain_unknown_cause(context)));
+                    .unwrap_or_else(|| (&CauseRule::FALLBACK, explain_unknown_cause(context)));
                 if context.is_down() || context.lost_earlier_writes() {
                     push_new(&mut causes, explanation.cause());
                 }
@@ -268,7 +268,7 @@ fn explain_symptoms(
         };
 
         let draft = &mut drafts[draft_index];
-        draft.raise(uses::impact(context), FactSource::Observed);
+        draft.raise(uses::symptom_impact(context), FactSource::Observed);
         push_new(&mut draft.finding.evidence, context.symptom.text.clone());
         explained.push(ExplainedSymptom { context, draft_index });
     }
@@ -316,7 +316,7 @@ fn draft_for_symptom(
 ) -> FindingDraft {
     let why = format!("{}{}", context.headline(), explanation.why);
     let explanation = Explanation { why, event: context.observation.event, ..explanation }
-        .rests_on(stand_ins::symptom_source(context));
+        .with_fact_source(stand_ins::symptom_source(context));
 
     let mut draft = FindingDraft::new(rule, explanation);
     if let Some(note) = rollback_note(context) {
@@ -345,7 +345,7 @@ fn draft_for_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> FindingDraft {
             return FindingDraft::new(rule, explanation);
         }
     }
-    FindingDraft::new(&CauseRule::UNKNOWN, sign.explain(facts, sign.description()))
+    FindingDraft::new(&CauseRule::FALLBACK, sign.explain(facts, sign.description()))
 }
 
 /// Returns the findings that the image tags alone show, for a Redis that could not be tested. `old`
@@ -411,10 +411,10 @@ fn predictions(
 fn is_reported_with(rule: &CauseRule, risk: &Explanation, observation: &EventObservation) -> bool {
     match risk.event {
         // The risk of an opt-in event is reported unless that event has really run.
-        Some(event) if event.is_on_request() && observation.event == Some(event) => {
+        Some(event) if event.is_opt_in() && observation.event == Some(event) => {
             observation.skipped.is_some()
         }
-        Some(event) if !event.is_on_request() => observation.event == Some(event),
+        Some(event) if !event.is_opt_in() => observation.event == Some(event),
         // At an upgrade the settings that were read are those of the old manifests.
         _ => !observation.is_upgrade() || rule.category == Category::OpenLogin,
     }
@@ -448,7 +448,7 @@ fn weigh_and_finish(
     finished: Vec<Finding>,
 ) -> Vec<Finding> {
     for draft in &mut drafts {
-        uses::weigh(facts, draft);
+        uses::weigh_by_use(facts, draft);
     }
     let mut findings: Vec<Finding> =
         drafts.into_iter().map(FindingDraft::finish).chain(finished).collect();
@@ -502,7 +502,7 @@ fn rollback_note(context: &SymptomContext<'_>) -> Option<String> {
 
 /// Whether no rule found the cause.
 pub(crate) fn is_unexplained(finding: &Finding) -> bool {
-    finding.id == CauseRule::UNKNOWN.id
+    finding.id == CauseRule::FALLBACK.id
 }
 
 /// Whether the finding says that the API server refuses to update an object.
@@ -535,13 +535,13 @@ pub(crate) fn title(id: &str) -> Option<String> {
 
 /// Whether the manifests alone can show this rule's cause.
 pub(crate) fn needs_no_run(id: &str) -> bool {
-    CauseRule::with_id(id).is_some_and(|rule| rule.example.is_some())
+    CauseRule::with_id(id).is_some_and(|rule| rule.bad_and_good_example.is_some())
 }
 
 /// Returns the finding for manifests that did not start, so that there is no observation.
 pub(crate) fn failed_start(subject: String, text: String, place: Option<Place>) -> Finding {
-    let explanation =
-        Explanation { subject, place, ..Explanation::default() }.fails(FactSource::Observed);
+    let explanation = Explanation { subject, place, ..Explanation::default() }
+        .mark_as_failure(FactSource::Observed);
     Finding { text, ..FindingDraft::new(&start::RULE, explanation).finish() }
 }
 
@@ -564,8 +564,11 @@ pub(crate) fn crash_loop_finding(
         fix: crash_advice(&crash.last_words.join("\n")),
         ..Explanation::default()
     };
-    FindingDraft::new(&causes::CONTAINER_DOES_NOT_START, explanation.fails(FactSource::Observed))
-        .finish()
+    FindingDraft::new(
+        &causes::CONTAINER_DOES_NOT_START,
+        explanation.mark_as_failure(FactSource::Observed),
+    )
+    .finish()
 }
 
 /// Describes a symptom that no rule confirms, with the roles and the end of the log as evidence.
@@ -574,12 +577,12 @@ fn explain_unknown_cause(context: &SymptomContext<'_>) -> Explanation {
 
     let mut explanation = context
         .explain(format!("cause unknown; seen: {}", context.symptom.text))
-        .with_roles(context.view());
+        .with_member_states(context.view());
     if let Some(log) = context.logs().next_back() {
         let start = log.lines.len().saturating_sub(LOG_LINES);
         explanation.evidence.extend_from_slice(&log.lines[start..]);
     }
-    if context.shard().is_some() {
+    if context.shard_with_lost_writes().is_some() {
         explanation.reported_cause = Some(Cause { text: "cause unknown".to_owned(), place: None });
     }
     explanation

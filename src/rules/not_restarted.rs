@@ -31,7 +31,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Restart Redis and its clients together: put a checksum of the Secret or ConfigMap into \
           the annotations of each pod template. If a chart generates the password, set a fixed \
           one or keep it with `lookup`.",
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Returns a draft for each client and each server that an upgrade leaves with old settings.
@@ -93,7 +93,7 @@ fn explain_old_password(facts: &ManifestFacts<'_>, workload: &str) -> Option<Exp
         "{workload} is not restarted and would keep the old password, while the rest of this \
          Redis gets the new one"
     );
-    Some(Explanation::new(server, why).predicted().fails(FactSource::Written))
+    Some(Explanation::new(server, why).predicted().mark_as_failure(FactSource::Written))
 }
 
 /// Blames the end of a connection that was not restarted. `None` if both ends are up to date.
@@ -143,5 +143,5 @@ fn explain_connection(
     let fault_kind = is_login_failure.then_some(ConnectionFaultKind::Login);
     explanation.quote.clone_from(&attempt.reason);
     explanation.sources.extend(connection.sources.relevant_to(fault_kind).cloned());
-    Some(explanation.fails(attempt_source(attempt)))
+    Some(explanation.mark_as_failure(attempt_source(attempt)))
 }

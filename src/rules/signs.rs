@@ -352,7 +352,10 @@ impl<'o> Sign<'o> {
 
     /// Returns the container in the manifests. If the event of a failed hook names no container,
     /// this is the first one with such a hook.
-    pub(super) fn spec<'a>(&self, facts: &ManifestFacts<'a>) -> Option<Container<'a>> {
+    pub(super) fn container_in_manifests<'a>(
+        &self,
+        facts: &ManifestFacts<'a>,
+    ) -> Option<Container<'a>> {
         let server = facts.server_of(self.member?);
         let mut containers = facts.workload(server)?.containers();
         match (&self.container, &self.kind) {
@@ -366,8 +369,8 @@ impl<'o> Sign<'o> {
 
     /// Returns the line of a field of the container, such as `/lifecycle`, or of the nearest field
     /// above it.
-    pub(super) fn field(&self, facts: &ManifestFacts<'_>, pointer: &str) -> Option<Place> {
-        let container = self.spec(facts)?;
+    pub(super) fn place_of_field(&self, facts: &ManifestFacts<'_>, pointer: &str) -> Option<Place> {
+        let container = self.container_in_manifests(facts)?;
         Some(container.workload.object.place_of(&format!("{}{pointer}", container.pointer)))
     }
 
@@ -377,7 +380,7 @@ impl<'o> Sign<'o> {
         Explanation {
             event: self.observation.event,
             evidence: vec![self.description()],
-            ..Explanation::new(server, why).at(self.field(facts, ""))
+            ..Explanation::new(server, why).at(self.place_of_field(facts, ""))
         }
     }
 

@@ -31,7 +31,7 @@ pub(crate) struct ImageStandIn<'a> {
 /// Something that a stand-in lacks, and that the real image may have.
 pub(crate) struct StandInGap {
     /// The gap as a difference between this run and production.
-    pub(crate) record: Assumption,
+    pub(crate) assumption: Assumption,
     /// The line of output that shows what is missing.
     line: String,
     /// The sentences that tell the user how to get the container tested.
@@ -42,13 +42,13 @@ impl StandInGap {
     /// Returns a message that says why the container at this location was not tested, and what to
     /// do about it.
     pub(crate) fn message_at(&self, place: &Place) -> String {
-        format!("{}: {}, at {place}. {}", self.record.text, self.line, self.remedy)
+        format!("{}: {}, at {place}. {}", self.assumption.text, self.line, self.remedy)
     }
 }
 
 impl From<StandInGap> for FactSource {
     fn from(gap: StandInGap) -> Self {
-        let mut assumption = gap.record;
+        let mut assumption = gap.assumption;
         assumption.text.push_str(", which the image may have");
         Self::assumed(assumption, gap.remedy)
     }
@@ -56,7 +56,7 @@ impl From<StandInGap> for FactSource {
 
 impl<'a> ImageStandIn<'a> {
     /// Returns the stand-in for an image of applied manifests, or `None` if the image itself runs.
-    pub(crate) fn applied(applied: &Applied, image: &'a str) -> Option<Self> {
+    pub(crate) fn for_applied_image(applied: &Applied, image: &'a str) -> Option<Self> {
         if applied.pulled.contains(image) {
             return None;
         }
@@ -64,7 +64,10 @@ impl<'a> ImageStandIn<'a> {
     }
 
     /// Returns the stand-in for an image of an observed run, or `None` if the image itself ran.
-    pub(super) fn observed(observation: &EventObservation, image: &'a str) -> Option<Self> {
+    pub(super) fn for_observed_image(
+        observation: &EventObservation,
+        image: &'a str,
+    ) -> Option<Self> {
         if observation.pulled.contains(image) {
             return None;
         }
@@ -73,65 +76,65 @@ impl<'a> ImageStandIn<'a> {
 
     /// Finds what the stand-in lacks to start a container, from the kubelet's error and the end of
     /// the container's log.
-    pub(super) fn lacks_to_start(self, error: &str, log: &[String]) -> Option<StandInGap> {
+    pub(super) fn find_start_gap(self, error: &str, log: &[String]) -> Option<StandInGap> {
         if error.contains("no such file or directory") {
-            return Some(self.lack("a program", error));
+            return Some(self.gap("a program", error));
         }
 
         let mut lines = vec![error];
         lines.extend(log.iter().map(String::as_str));
-        if let Some(gap) = self.lacks_program(lines.iter().copied()) {
+        if let Some(gap) = self.find_missing_program(lines.iter().copied()) {
             return Some(gap);
         }
         if let Some(line) = lines.iter().find(|line| Logged::ModuleNotOpened.is_in(line)) {
-            return Some(self.lack("a module", line));
+            return Some(self.gap("a module", line));
         }
         if let Some(line) = lines.iter().find(|line| Logged::NotInBuild.is_in(line)) {
-            return Some(self.lack("a build option", line));
+            return Some(self.gap("a build option", line));
         }
 
-        self.lacks_setting(log)
-            .or_else(|| self.lacks_library(log))
-            .or_else(|| self.lacks_postgres_feature(log))
+        self.find_missing_setting(log)
+            .or_else(|| self.find_missing_library(log))
+            .or_else(|| self.find_postgres_gap(log))
     }
 
     /// Finds a missing Python or Node library that the image would bring.
-    fn lacks_library(self, log: &[String]) -> Option<StandInGap> {
+    fn find_missing_library(self, log: &[String]) -> Option<StandInGap> {
         let errors = ["ModuleNotFoundError", "Error: Cannot find module", "MODULE_NOT_FOUND"];
         let line = log.iter().find(|line| errors.iter().any(|error| line.contains(error)))?;
 
         if line.contains("'/usr/local/bin/") {
             let remedy = "In a script, `$0` is a link in /usr/local/bin. Its own folder is \
                           `$(dirname \"$(readlink -f \"$0\")\")`.";
-            return Some(StandInGap { remedy: remedy.to_owned(), ..self.lack("a file", line) });
+            return Some(StandInGap { remedy: remedy.to_owned(), ..self.gap("a file", line) });
         }
 
         let remedy = "Put the libraries into the folder of the program, and start it from its \
                       virtual environment if it has one.";
-        Some(StandInGap { remedy: remedy.to_owned(), ..self.lack("a library", line) })
+        Some(StandInGap { remedy: remedy.to_owned(), ..self.gap("a library", line) })
     }
 
     /// Blames every crash of PostgreSQL on the stand-in. The stand-in has another version and fewer
     /// extensions, so none of its crashes says anything about the image.
-    fn lacks_postgres_feature(self, log: &[String]) -> Option<StandInGap> {
+    fn find_postgres_gap(self, log: &[String]) -> Option<StandInGap> {
         if !Programs::is_postgres(self.image) {
             return None;
         }
-        Some(self.lack("something that it needs to start", &log.join(" / ")))
+        Some(self.gap("something that it needs to start", &log.join(" / ")))
     }
 
-    /// Finds a command that a start script could not find. Unlike in [`Self::lacks_tool`], the
-    /// command counts whatever its path is, because the image may have it anywhere.
-    pub(crate) fn lacks_program<'l>(
+    /// Finds a command that a start script could not find. Unlike in [`Self::find_missing_tool`],
+    /// the command counts whatever its path is, because the image may have it anywhere.
+    pub(crate) fn find_missing_program<'l>(
         self,
         log: impl IntoIterator<Item = &'l str>,
     ) -> Option<StandInGap> {
         for line in log {
-            if let Some(gap) = self.lacks_tool([line]) {
+            if let Some(gap) = self.find_missing_tool([line]) {
                 return Some(gap);
             }
             if let Some(command) = missing_command(line) {
-                return Some(self.lack(command, line));
+                return Some(self.gap(command, line));
             }
         }
         None
@@ -140,19 +143,19 @@ impl<'a> ImageStandIn<'a> {
     /// Finds a command or a shell feature that a probe or a hook could not use. A command counts
     /// only if it has no path or is in a `bin` folder: any other script must come from the
     /// manifests.
-    pub(super) fn lacks_tool<'l>(
+    pub(super) fn find_missing_tool<'l>(
         self,
         output: impl IntoIterator<Item = &'l str>,
     ) -> Option<StandInGap> {
         for line in output {
             if self.lacks_shell_feature(line) {
-                return Some(self.lack("a shell feature", line));
+                return Some(self.gap("a shell feature", line));
             }
             if let Some(tool) = missing_command(line)
                 && (!tool.contains('/') || tool.contains("bin/"))
             {
                 let remedy = self.remedy_for_tool(tool, line);
-                return Some(StandInGap { remedy, ..self.lack(tool, line) });
+                return Some(StandInGap { remedy, ..self.gap(tool, line) });
             }
         }
         None
@@ -184,7 +187,7 @@ impl<'a> ImageStandIn<'a> {
     }
 
     /// Finds a setting that the stand-in refuses, and that the image's Redis may know.
-    fn lacks_setting(self, log: &[String]) -> Option<StandInGap> {
+    fn find_missing_setting(self, log: &[String]) -> Option<StandInGap> {
         let error_line = log.iter().find(|line| Logged::UnknownSetting.is_in(line))?;
         let refused_names: Vec<&str> = log
             .iter()
@@ -198,7 +201,7 @@ impl<'a> ImageStandIn<'a> {
         if !refused_names.iter().all(|name| self.image_may_know(name)) {
             return None;
         }
-        Some(self.lack(&format!("the setting {first_name}"), error_line.trim_end_matches(':')))
+        Some(self.gap(&format!("the setting {first_name}"), error_line.trim_end_matches(':')))
     }
 
     /// Whether the Redis in the real image may accept a setting that the stand-in refuses.
@@ -209,12 +212,12 @@ impl<'a> ImageStandIn<'a> {
 
     /// Returns the gap that the stand-in lacks `missing`, as the log line `line` shows. The gap has
     /// the usual remedy.
-    fn lack(self, missing: &str, line: &str) -> StandInGap {
+    fn gap(self, missing: &str, line: &str) -> StandInGap {
         let remedy = "Run with access to the registry, or name a program under `images:` in the \
                       config file.";
         let text = format!("the stand-in for {} lacks {missing}", self.image);
         let assumption = Assumption::hindering(AssumptionKind::StandIn, self.image, text);
-        StandInGap { record: assumption, line: line.to_owned(), remedy: remedy.to_owned() }
+        StandInGap { assumption, line: line.to_owned(), remedy: remedy.to_owned() }
     }
 }
 
@@ -273,8 +276,8 @@ fn stricter_protected_mode(context: &SymptomContext<'_>) -> Option<StandInGap> {
     }
 
     let image = context.facts.container(server)?.json["image"].as_str()?;
-    let stand_in = ImageStandIn::observed(context.observation, image)?;
-    Some(stand_in.lack("an exception from protected mode", &problem.text))
+    let stand_in = ImageStandIn::for_observed_image(context.observation, image)?;
+    Some(stand_in.gap("an exception from protected mode", &problem.text))
 }
 
 /// Detects servers that never reached each other, although a policy that the run does not enforce
@@ -314,16 +317,16 @@ fn missing_probe_tool(context: &SymptomContext<'_>) -> Option<StandInGap> {
     if !context.has_problem(&[ProblemKind::Crash, ProblemKind::NotReady]) {
         return None;
     }
-    let member = context.member()?;
+    let member = context.affected_member()?;
     if failed_by_itself(member) {
         return None;
     }
 
     let image = context.facts.container(context.server())?.json["image"].as_str()?;
-    let stand_in = ImageStandIn::observed(context.observation, image)?;
+    let stand_in = ImageStandIn::for_observed_image(context.observation, image)?;
     let warnings =
         context.observation.warnings.iter().filter(|warning| warning.object == member.pod);
-    stand_in.lacks_tool(warnings.flat_map(|warning| warning.message.lines()))
+    stand_in.find_missing_tool(warnings.flat_map(|warning| warning.message.lines()))
 }
 
 /// Whether a Redis or Sentinel container last ended in an error or out of memory, rather than being
@@ -343,8 +346,8 @@ fn unsupported_data_format(context: &SymptomContext<'_>) -> Option<StandInGap> {
         return None;
     }
 
-    let stand_in = ImageStandIn::observed(context.observation, new_image)?;
-    Some(stand_in.lack("support for these files", line))
+    let stand_in = ImageStandIn::for_observed_image(context.observation, new_image)?;
+    Some(stand_in.gap("support for these files", line))
 }
 
 #[cfg(test)]
@@ -364,7 +367,7 @@ mod tests {
         #[case] lacks: bool,
     ) {
         let stand_in = ImageStandIn { image, is_other_version: false };
-        assert_eq!(stand_in.lacks_tool([line]).is_some(), lacks);
+        assert_eq!(stand_in.find_missing_tool([line]).is_some(), lacks);
     }
 
     #[rstest::rstest]
@@ -390,7 +393,7 @@ mod tests {
         let log: Vec<String> =
             names.iter().map(|name| format!(">>> '{name} 1'")).chain([error.to_owned()]).collect();
         assert_eq!(
-            ImageStandIn { image, is_other_version }.lacks_to_start("", &log).is_some(),
+            ImageStandIn { image, is_other_version }.find_start_gap("", &log).is_some(),
             expected
         );
     }
@@ -407,7 +410,7 @@ mod tests {
         );
         let stand_in = ImageStandIn { image: "shop:1", is_other_version: false };
         let lack =
-            stand_in.lacks_to_start("", &crate::rules::crash::log_excerpt(&log)).expect("a lack");
+            stand_in.find_start_gap("", &crate::rules::crash::log_excerpt(&log)).expect("a lack");
         assert_eq!(lack.line, error);
         assert!(lack.remedy.contains(remedy), "{}", lack.remedy);
     }
@@ -421,7 +424,7 @@ mod tests {
         .map(Into::into);
         assert!(
             ImageStandIn { image: "redis:7", is_other_version: false }
-                .lacks_to_start("", &log)
+                .find_start_gap("", &log)
                 .is_some()
         );
     }

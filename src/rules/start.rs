@@ -25,21 +25,21 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "Nothing could run: the YAML is invalid, or the API server refuses an object. \
                   The finding quotes the error.",
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "container: {ports: [{name: redis-server-port, containerPort: 6379}]}",
         "container: {ports: [{name: redis-server, containerPort: 6379}]}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 // The limits of Kubernetes, in characters.
-const LONGEST_PORT_NAME: usize = 15;
-const LONGEST_LABEL: usize = 63;
+const MAX_PORT_NAME_LENGTH: usize = 15;
+const MAX_LABEL_LENGTH: usize = 63;
 
 /// Predicts from the manifests that the API server refuses the Redis or an object that it needs.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    let workload = facts.object()?;
+    let workload = facts.redis_workload()?;
     let is_untestable = workload.obstacle().is_some();
     if is_untestable {
         return None;
@@ -54,7 +54,7 @@ fn explain_padded_image(facts: &ManifestFacts<'_>, workload: &Object) -> Option<
     let why = "the API server refuses its pods: the image must not have leading or trailing \
                whitespace";
     let place = workload.place_of(&format!("{}/image", container.pointer));
-    Some(facts.warn(why).at(place).fails(FactSource::Written))
+    Some(facts.blame_redis(why).at(place).mark_as_failure(FactSource::Written))
 }
 
 fn has_padded_image(container: &Container<'_>) -> bool {
@@ -68,12 +68,13 @@ fn explain_refused_object(facts: &ManifestFacts<'_>, workload: &Object) -> Optio
     let mut texts = Vec::new();
     every_text(&workload.json["spec"], &mut texts);
     let names: BTreeSet<&str> = texts.into_iter().collect();
-    let secrets =
-        names.into_iter().filter_map(|name| facts.set.named("Secret", workload.namespace(), name));
+    let secrets = names
+        .into_iter()
+        .filter_map(|name| facts.objects.named("Secret", workload.namespace(), name));
 
     let mut objects = vec![workload];
     objects.extend(secrets);
-    objects.extend(services(facts.set, workload));
+    objects.extend(selecting_services(facts.objects, workload));
 
     for object in objects {
         let Some(refusal) = object.refusals().into_iter().next() else { continue };
@@ -83,14 +84,14 @@ fn explain_refused_object(facts: &ManifestFacts<'_>, workload: &Object) -> Optio
             object.key().to_string()
         };
         let why = format!("the API server refuses {refused_name}: {}", refusal.reason);
-        return Some(facts.warn(why).at(refusal.place).fails(FactSource::Written));
+        return Some(facts.blame_redis(why).at(refusal.place).mark_as_failure(FactSource::Written));
     }
     None
 }
 
 /// Returns the Services that select the object's pods. Returns none for a service of a Compose
 /// file, because the user has not written its Kubernetes Services.
-fn services<'s>(set: &'s ObjectIndex<'s>, object: &'s Object) -> Vec<&'s Object> {
+fn selecting_services<'s>(set: &'s ObjectIndex<'s>, object: &'s Object) -> Vec<&'s Object> {
     if object.is_of_compose() {
         return Vec::new();
     }
@@ -102,12 +103,12 @@ fn services<'s>(set: &'s ObjectIndex<'s>, object: &'s Object) -> Vec<&'s Object>
 
 /// Returns the finding for an object that the cluster refused during a run. `None` unless the
 /// object is a Service of this workload that any cluster would refuse.
-pub(crate) fn refused_service(
+pub(crate) fn refused_service_finding(
     set: &ObjectIndex<'_>,
     workload: &ObjectKey,
     refused_key: &ObjectKey,
 ) -> Option<Finding> {
-    let service = services(set, set.get(workload)?)
+    let service = selecting_services(set, set.get(workload)?)
         .into_iter()
         .find(|service| service.key() == *refused_key)?;
     let Refusal { place, reason, .. } = service.refusals().into_iter().next()?;
@@ -117,7 +118,7 @@ pub(crate) fn refused_service(
 
 /// Replaces each refused value with a valid one, in all objects that Redis needs.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let objects: Vec<&Object> = facts.set.relevant(facts.roles).collect();
+    let objects: Vec<&Object> = facts.objects.relevant(facts.roles).collect();
     let mut edits = Vec::new();
     for object in &objects {
         for refusal in object.refusals() {
@@ -173,7 +174,7 @@ fn nearest_valid_value(object: &Object, refusal: &Refusal) -> Option<Value> {
     }
     if is_label(pointer) || pointer.contains("/selector/") {
         let allowed_punctuation = "._";
-        return Some(sanitize_name(text, allowed_punctuation, LONGEST_LABEL).into());
+        return Some(sanitize_name(text, allowed_punctuation, MAX_LABEL_LENGTH).into());
     }
     if let Ok(number) = text.parse::<i64>() {
         return Some(number.into());
@@ -181,7 +182,7 @@ fn nearest_valid_value(object: &Object, refusal: &Refusal) -> Option<Value> {
 
     let is_port_name = pointer.contains("/ports/")
         && (pointer.ends_with("/name") || pointer.ends_with("/targetPort"));
-    is_port_name.then(|| sanitize_name(text, "", LONGEST_PORT_NAME).to_lowercase().into())
+    is_port_name.then(|| sanitize_name(text, "", MAX_PORT_NAME_LENGTH).to_lowercase().into())
 }
 
 /// Makes a name of at most `max_length` characters that begins and ends with a letter or a digit.
@@ -199,7 +200,7 @@ fn sanitize_name(text: &str, allowed_punctuation: &str, max_length: usize) -> St
 
 /// Returns the finding for manifests that could only be rendered after a build error was repaired
 /// in a copy of them. Its advice is to make the same change in the user's files.
-pub(crate) fn repaired_build(build_repair: &BuildRepair) -> Finding {
+pub(crate) fn repaired_build_finding(build_repair: &BuildRepair) -> Finding {
     let BuildRepair { error, place, change, risk, .. } = build_repair;
     let advice = match risk {
         Some(risk) => format!("{change} {risk}"),
@@ -210,11 +211,11 @@ pub(crate) fn repaired_build(build_repair: &BuildRepair) -> Finding {
 
     let subject = place.file.display().to_string();
     let finding = super::failed_start(subject, error.clone(), Some(place.clone()));
-    repaired_in_copy(Finding { fix: Some(fix), ..finding })
+    mark_repaired_in_copy(Finding { fix: Some(fix), ..finding })
 }
 
 /// Adds to a finding that the run went on with a repaired copy of the manifests.
-pub(crate) fn repaired_in_copy(finding: Finding) -> Finding {
+pub(crate) fn mark_repaired_in_copy(finding: Finding) -> Finding {
     let text = format!(
         "{}. The other results are from a repaired copy; your files are unchanged.",
         finding.text.trim_end_matches('.')

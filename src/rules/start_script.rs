@@ -67,14 +67,16 @@ const TILT_MS: u64 = 30_000;
 /// the script, or if it cannot be written for them.
 pub(super) fn follow_sentinels(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    let has_script_already =
-        facts.lines(server).iter().any(|(line, _)| line.starts_with("ask_sentinel()"));
+    let has_script_already = facts
+        .command_and_file_lines(server)
+        .iter()
+        .any(|(line, _)| line.starts_with("ask_sentinel()"));
     if has_script_already {
         return None;
     }
 
-    let new_lines = script(facts)?;
-    let start_lines = facts.script_lines(server);
+    let new_lines = build_script(facts)?;
+    let start_lines = facts.start_lines_in_script(server);
     if start_lines.is_empty() {
         // No script starts Redis yet, so its command is wrapped in one.
         return Some(vec![facts.wrap_in_script(server, &new_lines, "$role", Clone::clone)?]);
@@ -89,7 +91,7 @@ pub(super) fn follow_sentinels(facts: &ManifestFacts<'_>, _: &Finding) -> Option
 }
 
 /// Returns the lines of the script. It leaves the options for Redis in `$role`.
-fn script(facts: &ManifestFacts<'_>) -> Option<Vec<String>> {
+fn build_script(facts: &ManifestFacts<'_>) -> Option<Vec<String>> {
     let server = &facts.redis.server;
     let mut lines = Vec::new();
     if !facts.redis.replicates {
@@ -102,7 +104,8 @@ fn script(facts: &ManifestFacts<'_>) -> Option<Vec<String>> {
     }
 
     // The first process of a container ignores a signal that it does not handle.
-    let execs_redis = facts.script_lines(server).iter().all(|(line, _)| line.contains("exec "));
+    let execs_redis =
+        facts.start_lines_in_script(server).iter().all(|(line, _)| line.contains("exec "));
     if execs_redis && !facts.may_run(server, |command| command.program() == "trap") {
         lines.push("trap exit TERM".to_owned());
     }
@@ -193,8 +196,9 @@ fn choose_role(facts: &ManifestFacts<'_>) -> Vec<String> {
 /// Whether the DNS name of a Redis pod resolves as soon as the pod runs, and not only once it is
 /// ready.
 fn is_reachable_before_ready(facts: &ManifestFacts<'_>) -> bool {
-    let service =
-        facts.object().and_then(|workload| facts.service(workload.str_at("/spec/serviceName")?));
+    let service = facts
+        .redis_workload()
+        .and_then(|workload| facts.service(workload.str_at("/spec/serviceName")?));
     service.is_none_or(|service| service.json["spec"]["publishNotReadyAddresses"] == true)
         || facts.field_value("readinessProbe").is_none()
 }

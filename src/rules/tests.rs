@@ -554,7 +554,7 @@ spec:
 ";
     let finding =
         crate::rules::failed_start("StatefulSet default/redis".into(), String::new(), None);
-    let edits = super::repairs::edits(
+    let edits = super::repairs::repair_edits_of_rule(
         &ManifestSet::parse(text, "a.yaml").unwrap(),
         &RedisUsage::default(),
         &Finding { id: "second-master".into(), ..finding },

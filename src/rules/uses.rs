@@ -27,7 +27,7 @@ use crate::{
     },
     survival::{
         Event, Severity,
-        events::{EventNeeds, Fills},
+        events::{EventNeeds, FilledResource},
         result::SymptomKind,
     },
     verdicts::{
@@ -88,7 +88,7 @@ fn stated_use(usage: &RedisUsage) -> Option<Use> {
 /// Returns the impact of a symptom. Lost data is at most a risk for a Redis that is stated to be a
 /// cache. It is a failure at an event that the stated use must survive, and at the restore of a
 /// backup.
-pub(super) fn impact(context: &SymptomContext<'_>) -> FindingImpact {
+pub(super) fn symptom_impact(context: &SymptomContext<'_>) -> FindingImpact {
     let impact = FindingImpact::from(context.symptom.severity);
     let is_lost = matches!(context.symptom.kind, SymptomKind::Lost { .. });
     let is_lost_in_flight = matches!(context.symptom.kind, SymptomKind::LostInFlight { .. });
@@ -117,22 +117,24 @@ fn must_keep_data(context: &SymptomContext<'_>, event: Event) -> bool {
         Some(Use::Store) => true,
         Some(Use::Queue) => {
             // A disruptive event stops or cordons nodes.
-            let is_routine = !event.spec().disruptive && !event.is_on_request();
-            is_routine || context.observation.filled(Fills::Memory)
+            let is_routine = !event.spec().disrupts_nodes && !event.is_opt_in();
+            is_routine || context.observation.filled(FilledResource::Memory)
         }
         _ => false,
     }
 }
 
 /// Adjusts the impact and the advice of a draft to the use of its Redis.
-pub(super) fn weigh(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
+pub(super) fn weigh_by_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
     let usage = facts.usage;
     if draft.category == Category::NoAppendOnlyFile {
         keep_restore_working(usage, &mut draft.finding);
     }
 
     match &usage.purpose {
-        Some(purpose) if matters_for(purpose.kind, draft) => explain_need(usage, purpose, draft),
+        Some(purpose) if matters_for(purpose.kind, draft) => {
+            emphasize_for_use(usage, purpose, draft)
+        }
         None if usage.hides_findings && draft.impact <= FindingImpact::Risk => {
             ask_for_use(facts, draft);
         }
@@ -157,7 +159,7 @@ fn matters_for(redis_use: Use, draft: &FindingDraft) -> bool {
 }
 
 /// Raises the impact of a draft that matters for the use, and names that use in the finding.
-fn explain_need(usage: &RedisUsage, purpose: &RedisPurpose, draft: &mut FindingDraft) {
+fn emphasize_for_use(usage: &RedisUsage, purpose: &RedisPurpose, draft: &mut FindingDraft) {
     let is_cache = purpose.kind == Use::Cache;
     let is_observed = draft.finding.basis == Basis::Observed;
 
@@ -218,8 +220,9 @@ fn tries_to_keep_data(facts: &ManifestFacts<'_>, loss: &FindingDraft) -> bool {
 
     // A setting that a vendor's image makes by default is located at the `image` field. It shows
     // no intention of the user.
-    let image_place =
-        facts.object().map(|object| object.place_of(&format!("{}/image", server.id.pointer)));
+    let image_place = facts
+        .redis_workload()
+        .map(|object| object.place_of(&format!("{}/image", server.id.pointer)));
     let setting_place = server.config.setting("appendonly").map(|setting| &setting.place);
     let is_image_default = !server.id.image.is_official() && setting_place == image_place.as_ref();
     let turns_append_only_on = server.config.is_on("appendonly", false) && !is_image_default;
@@ -237,13 +240,13 @@ fn tries_to_keep_data(facts: &ManifestFacts<'_>, loss: &FindingDraft) -> bool {
 /// Redis would then ignore.
 fn keep_restore_working(usage: &RedisUsage, finding: &mut Finding) {
     if let Some(restore) = &usage.restore
-        && !restore.converts
+        && !restore.converts_snapshot
         && let Some(fix) = &mut finding.fix
     {
         fix.text = format!(
             "Save more often, such as with `save 60 1`. Keep `appendonly` off: with it, Redis \
              would ignore the backup of {}.",
-            restore.by
+            restore.container_title
         );
         fix.safe_for_existing_data = true;
     }
@@ -263,7 +266,7 @@ fn ask_for_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
 
 /// Merges the findings about lost data into one, for each Redis of unknown use. The finding about
 /// the volume is the one that stays, because the append-only file keeps little without a volume.
-pub(crate) fn fold_losses(verdict: &mut Verdict) {
+pub(crate) fn merge_loss_findings(verdict: &mut Verdict) {
     let loss_ids = [data_on_temporary_volume::RULE.id, snapshot_only::RULE.id];
     let mut losses_by_redis = BTreeMap::<_, Vec<&mut Finding>>::new();
     for scenario in &mut verdict.scenarios {
@@ -278,13 +281,13 @@ pub(crate) fn fold_losses(verdict: &mut Verdict) {
     }
 
     for losses in losses_by_redis.into_values() {
-        fold_into_volume_finding(losses);
+        merge_into_volume_finding(losses);
     }
 }
 
 /// Replaces each loss of one Redis by the finding about its volume. Does nothing unless the Redis
 /// has both a temporary volume and only snapshots, and all these findings are warnings.
-fn fold_into_volume_finding(losses: Vec<&mut Finding>) {
+fn merge_into_volume_finding(losses: Vec<&mut Finding>) {
     let are_all_warnings = losses.iter().all(|loss| loss.severity == Severity::Warning);
     let has_loss_at_kill = losses.iter().any(|loss| loss.id == snapshot_only::RULE.id);
     if !are_all_warnings || !has_loss_at_kill {

@@ -19,24 +19,24 @@ use crate::{
     verdicts::{finding::Finding, rule_ids},
 };
 
-const STUCK: CauseRule = CauseRule {
+const NEVER_LISTENS_AGAIN: CauseRule = CauseRule {
     id: "worker-never-listens-again",
     title: "A worker does not listen again after a fault",
     explanation: "A workload was blocked or subscribed before a fault, and is not so again \
                   although Redis is healthy. It takes no jobs or messages until it is restarted.",
     fix: "Update its queue library, and let it reconnect and subscribe without a limit. Or let it \
           exit when it loses Redis.",
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
-const HALF_OPEN: CauseRule = CauseRule {
+const WAITS_ON_DEAD_CONNECTION: CauseRule = CauseRule {
     id: "worker-waits-on-dead-connection",
     title: "A worker keeps waiting on a dead connection",
     explanation: "A lost node closes no connection. A worker without a read timeout or a short \
                   TCP keepalive keeps waiting for the old Redis.",
     fix: "Give its client a TCP keepalive of a few seconds (Celery: `socket_keepalive` and its \
           options), or a read timeout above its blocking time (ioredis: `socketTimeout`).",
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const UNTESTED: CauseRule = CauseRule {
@@ -46,10 +46,10 @@ const UNTESTED: CauseRule = CauseRule {
                   must show its connections in `CLIENT LIST`.",
     fix: "Remove that cause, or name the other workers: `--run-applications=NAME`. A feature can \
           test this one with a real job.",
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
-pub(super) const RULES: &[CauseRule] = &[STUCK, HALF_OPEN, UNTESTED];
+pub(super) const RULES: &[CauseRule] = &[NEVER_LISTENS_AGAIN, WAITS_ON_DEAD_CONNECTION, UNTESTED];
 
 /// Returns the finding about one worker, or `None` if the worker listens again.
 pub(crate) fn worker_finding(
@@ -67,13 +67,15 @@ pub(crate) fn worker_finding(
                 Explanation { why, impact: FindingImpact::Unknown, ..Explanation::default() };
             (&UNTESTED, explanation)
         }
-        ListeningResult::Exits { exit_code } => (&STUCK, explain_exit(facts, &key, exit_code)),
+        ListeningResult::Exits { exit_code } => {
+            (&NEVER_LISTENS_AGAIN, explain_exit(facts, &key, exit_code))
+        }
         ListeningResult::Never => {
             let has_reconnected = worker.restarts() > 0 || worker.wrong_database.is_some();
             let is_half_open = observation.event == Some(Event::NodeLost)
                 && record.errors_of(worker).is_empty()
                 && !has_reconnected;
-            let rule = if is_half_open { &HALF_OPEN } else { &STUCK };
+            let rule = if is_half_open { &WAITS_ON_DEAD_CONNECTION } else { &NEVER_LISTENS_AGAIN };
             (rule, explain_stuck(record, worker))
         }
     };
@@ -85,7 +87,7 @@ pub(crate) fn worker_finding(
         .iter()
         .all(|shard| shard.persistence.guarantee(Event::PodDeleted).is_some());
     if record.was_emptied && keeps_data && explanation.impact == FindingImpact::Failure {
-        explanation = explanation.rests_on(FactSource::inferred(
+        explanation = explanation.with_fact_source(FactSource::inferred(
             "Redis loses its data one day, although its volume keeps it at a restart",
         ));
     }
@@ -100,7 +102,7 @@ pub(crate) fn worker_finding(
 
 /// Returns the location of the image of the workload's first container that is no init container.
 fn place_of_image(facts: &ManifestFacts<'_>, key: &ObjectKey) -> Option<Place> {
-    let workload = Workload::of(facts.set.get(key)?)?;
+    let workload = Workload::of(facts.objects.get(key)?)?;
     let container = workload.containers().find(|container| !container.init)?;
     Some(workload.object.place_of(&format!("{}/image", container.pointer)))
 }
@@ -116,7 +118,7 @@ fn explain_exit(facts: &ManifestFacts<'_>, key: &ObjectKey, exit_code: i32) -> E
     } else {
         "Set `restartPolicy: Always`."
     };
-    Explanation { why, ..Explanation::default() }.fix(fix).fails(FactSource::Observed)
+    Explanation { why, ..Explanation::default() }.fix(fix).mark_as_failure(FactSource::Observed)
 }
 
 /// Explains a worker that still did not listen when the run stopped watching it.
@@ -162,5 +164,5 @@ fn explain_stuck(record: &ListeningRecord, worker: &ListeningWorkload) -> Explan
         None
     };
     Explanation { why, evidence, fix: fix.map(str::to_owned), ..Explanation::default() }
-        .fails(FactSource::Observed)
+        .mark_as_failure(FactSource::Observed)
 }

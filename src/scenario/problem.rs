@@ -26,11 +26,11 @@ impl CommandError {
 
     /// Returns the text that is printed for the user.
     pub(crate) fn describe(&self) -> String {
-        format!("error: {}", self.causes())
+        format!("error: {}", self.message_with_causes())
     }
 
     /// Returns the message followed by its causes, each on its own line.
-    pub(crate) fn causes(&self) -> String {
+    pub(crate) fn message_with_causes(&self) -> String {
         let mut text = self.error.to_string();
         for cause in self.error.chain().skip(1) {
             let indented = cause.to_string().replace('\n', "\n    ");

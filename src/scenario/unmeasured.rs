@@ -11,9 +11,9 @@ use crate::verdicts::{Verdict, survival::Event};
 #[derive(Default)]
 pub(crate) struct RunRequirements<'a> {
     /// A flag that was given and sets a limit for events, such as `--max-outage`.
-    pub(crate) limit: Option<&'static str>,
+    pub(crate) limit_flag: Option<&'static str>,
     /// Whether the run must try the upgrade from the older manifests that `--from` names.
-    pub(crate) upgrade: bool,
+    pub(crate) needs_upgrade: bool,
     pub(crate) applications: RequestedApplications<'a>,
     /// Whether flags have limited the run to some of the guarantees or events.
     pub(crate) is_narrowed: bool,
@@ -51,7 +51,7 @@ impl RunRequirements<'_> {
             return Some(subjects.without_redis.join("; "));
         }
 
-        if let Some(flag) = self.limit
+        if let Some(flag) = self.limit_flag
             && !has_events(verdict)
         {
             return Some(format!(
@@ -59,7 +59,7 @@ impl RunRequirements<'_> {
             ));
         }
 
-        if self.upgrade && !has_upgrade(cases) {
+        if self.needs_upgrade && !has_upgrade(cases) {
             return Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
         }
 
@@ -91,8 +91,8 @@ impl RunRequirements<'_> {
 /// Whether this shard or another one has an event.
 fn has_events(verdict: &Verdict) -> bool {
     let other_shards_have_events =
-        verdict.shard.as_ref().is_some_and(|shard| !shard.elsewhere.is_empty());
-    verdict.events().next().is_some() || other_shards_have_events
+        verdict.shard.as_ref().is_some_and(|shard| !shard.events_of_other_shards.is_empty());
+    verdict.event_results().next().is_some() || other_shards_have_events
 }
 
 fn has_upgrade(cases: &[Case]) -> bool {

@@ -111,7 +111,7 @@ impl Capacity {
 
     /// Returns the probe that may restart Redis while it is loading. The startup probe comes first,
     /// because the liveness probe does not run until the startup probe has passed.
-    pub(crate) fn probe_against_loading(&self) -> Option<&Probe> {
+    pub(crate) fn probe_that_may_interrupt_loading(&self) -> Option<&Probe> {
         ["startup", "liveness"]
             .into_iter()
             .filter_map(|kind| self.probe(kind))
@@ -119,7 +119,7 @@ impl Capacity {
     }
 
     /// Returns the size of the data set that the results apply to.
-    pub(crate) fn full_bytes(&self) -> u64 {
+    pub(crate) fn full_data_set_bytes(&self) -> u64 {
         self.predicted_for_bytes.unwrap_or(self.data_bytes)
     }
 

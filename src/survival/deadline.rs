@@ -43,58 +43,58 @@ const DO_NOT_WAIT: u64 = 0;
 pub(super) struct Timeouts {
     /// The margin for delays that the target may add at any point: scheduling, DNS caches, busy
     /// cores.
-    pub(super) slack: u64,
+    pub(super) margin_ms: u64,
     /// Delays and periods of one pod's startup and readiness probes.
-    pub(super) probes: u64,
+    pub(super) probes_ms: u64,
     /// The termination grace period.
-    pub(super) grace: u64,
+    pub(super) grace_period_ms: u64,
     /// `down-after-milliseconds` or `cluster-node-timeout`; 0 if nothing replaces a master.
-    pub(super) detection: u64,
+    pub(super) failure_detection_ms: u64,
     /// `repl-timeout`.
-    pub(super) replication: u64,
+    pub(super) repl_timeout_ms: u64,
     /// How long an operator may take to replace a master: `operator-failover` in this tool's config
     /// file. `None` if no operator runs this Redis.
-    pub(super) operator: Option<u64>,
+    pub(super) operator_failover_ms: Option<u64>,
 }
 
 impl Timeouts {
     /// Returns the time from the end of one pod until its replacement is ready.
-    pub(super) fn start(&self) -> u64 {
-        self.grace + self.probes + 4 * self.slack
+    pub(super) fn pod_replacement_ms(&self) -> u64 {
+        self.grace_period_ms + self.probes_ms + 4 * self.margin_ms
     }
 
     /// Returns how long the name of a pod that has come up may still fail to resolve.
-    pub(super) fn dns(&self) -> u64 {
+    pub(super) fn dns_delay_ms(&self) -> u64 {
         // The margin includes the time of a DNS cache, so a target with a smaller margin has none.
-        if self.slack >= DNS_CACHE_MS { DNS_CACHE_MS } else { UNCACHED_DNS_MS }
+        if self.margin_ms >= DNS_CACHE_MS { DNS_CACHE_MS } else { UNCACHED_DNS_MS }
     }
 
     /// Returns the time from the loss of a master until a replica has taken over.
-    pub(super) fn election(&self, view: &HealthView) -> u64 {
+    pub(super) fn takeover_ms(&self, view: &HealthView) -> u64 {
         let redis_elects =
             matches!(view.topology(), RedisTopology::Sentinel | RedisTopology::Cluster);
-        match self.operator {
+        match self.operator_failover_ms {
             Some(operator_ms) if !redis_elects => operator_ms,
-            _ => self.election_without_operator(view),
+            _ => self.takeover_without_operator_ms(view),
         }
     }
 
     /// Returns `usual_ms`, or the operator's failover time if that is longer.
     pub(super) fn at_least_operator_failover(&self, usual_ms: u64) -> u64 {
-        usual_ms.max(self.operator.unwrap_or(0))
+        usual_ms.max(self.operator_failover_ms.unwrap_or(0))
     }
 
     /// Returns the time from the loss of a master until Sentinels or cluster nodes have replaced
     /// it.
-    fn election_without_operator(&self, view: &HealthView) -> u64 {
+    fn takeover_without_operator_ms(&self, view: &HealthView) -> u64 {
         let takeover_ms = match view.pending_election() {
             Some(monitor) => {
                 election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, MAX_ELECTIONS)
             }
-            None if view.topology() == RedisTopology::Cluster => 2 * self.detection,
-            None => self.detection,
+            None if view.topology() == RedisTopology::Cluster => 2 * self.failure_detection_ms,
+            None => self.failure_detection_ms,
         };
-        self.slack + takeover_ms
+        self.margin_ms + takeover_ms
     }
 
     /// Returns how long running servers may take to solve this problem by themselves.
@@ -102,7 +102,7 @@ impl Timeouts {
         let rejoin_ms =
             if view.topology() == RedisTopology::Sentinel { DISCOVERY_MS } else { FIRST_SYNC_MS };
         let usual_ms =
-            self.at_least_operator_failover(self.election_without_operator(view)) + rejoin_ms;
+            self.at_least_operator_failover(self.takeover_without_operator_ms(view)) + rejoin_ms;
 
         match problem.kind {
             kind if kind.is_pod_problem() => 0,
@@ -111,7 +111,7 @@ impl Timeouts {
                 // Sentinels redirect a replica of the wrong master only after `failover-timeout`.
                 match redirecting_monitor(view, &problem.pod) {
                     Some(monitor) => usual_ms + monitor.failover_timeout_ms,
-                    None => usual_ms + self.replication,
+                    None => usual_ms + self.repl_timeout_ms,
                 }
             }
             _ => usual_ms,
@@ -165,40 +165,40 @@ struct RoleFingerprint {
 pub(super) struct WaitProgress {
     milestones: BTreeSet<StartupMilestone>,
     /// When a member last reached a new milestone.
-    pub(super) advanced_ms: u64,
+    pub(super) last_milestone_ms: u64,
     /// The restart count of each container at the time when another container last came up. Those
     /// restarts do not count as a crash loop, because the container may have needed the other one.
     excused_restarts: BTreeMap<MemberKey, u64>,
     /// When a member that answers last reached a new milestone.
     came_up_ms: Option<u64>,
     /// How long the name of a pod that has come up may still fail to resolve.
-    dns_ms: u64,
+    dns_delay_ms: u64,
     /// How many restarts beyond `excused_restarts` do not yet prove a crash loop.
     tolerated_restarts: u64,
     /// The process and role of each Redis at the last poll.
     roles: Vec<RoleFingerprint>,
     role_changes: usize,
     /// When a process or a role last changed.
-    pub(super) changed_ms: u64,
+    pub(super) last_role_change_ms: u64,
     /// The pods of the replicas whose login the master has refused since the last change of roles.
     pub(super) refused_replicas: BTreeSet<String>,
     /// When the replicas' logs were last searched for refused logins.
     pub(super) logs_read_ms: u64,
     /// The end of the wait, if a scenario sets it.
-    pub(super) limit_ms: Option<u64>,
+    pub(super) fixed_deadline_ms: Option<u64>,
 }
 
 impl WaitProgress {
     /// Begins the wait after the manifests were applied.
     pub(super) fn at_start(timeouts: &Timeouts) -> Self {
-        Self { dns_ms: timeouts.dns(), ..Self::default() }
+        Self { dns_delay_ms: timeouts.dns_delay_ms(), ..Self::default() }
     }
 
     /// Begins the wait after a fault. The fault itself causes one restart.
-    pub(super) fn since(before: &HealthView, now_ms: u64) -> Self {
+    pub(super) fn after_fault(before: &HealthView, now_ms: u64) -> Self {
         let mut progress = Self {
-            advanced_ms: now_ms,
-            changed_ms: now_ms,
+            last_milestone_ms: now_ms,
+            last_role_change_ms: now_ms,
             tolerated_restarts: 1,
             ..Self::default()
         };
@@ -208,16 +208,16 @@ impl WaitProgress {
 
     /// Replaces the deadlines of all problems by a scenario's time limit, if there is one. The wait
     /// still ends early if a container cannot start.
-    pub(super) fn within(self, limit: Option<Duration>) -> Self {
+    pub(super) fn with_time_limit(self, limit: Option<Duration>) -> Self {
         let length_ms = limit.map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
-        let limit_ms = length_ms.map(|length_ms| self.advanced_ms.saturating_add(length_ms));
-        Self { limit_ms, ..self }
+        let limit_ms = length_ms.map(|length_ms| self.last_milestone_ms.saturating_add(length_ms));
+        Self { fixed_deadline_ms: limit_ms, ..self }
     }
 
     /// Updates the progress with the result of a poll.
     pub(super) fn record(&mut self, view: &HealthView) {
         self.record_milestones(view);
-        if self.came_up_ms.is_some_and(|came_up_ms| view.at_ms <= came_up_ms + self.dns_ms) {
+        if self.came_up_ms.is_some_and(|came_up_ms| view.at_ms <= came_up_ms + self.dns_delay_ms) {
             self.excuse_restarts(view);
         }
         self.record_roles(view);
@@ -234,7 +234,7 @@ impl WaitProgress {
                 continue;
             }
 
-            self.advanced_ms = view.at_ms;
+            self.last_milestone_ms = view.at_ms;
             if member.answers() {
                 self.came_up_ms = Some(view.at_ms);
             }
@@ -259,7 +259,7 @@ impl WaitProgress {
 
         if roles != self.roles {
             self.roles = roles;
-            self.changed_ms = view.at_ms;
+            self.last_role_change_ms = view.at_ms;
             self.role_changes += 1;
             self.refused_replicas.clear();
         }
@@ -273,23 +273,26 @@ impl WaitProgress {
     /// Returns the time by which this member must be up; 0 if waiting does not help.
     pub(super) fn member_deadline(&self, member: &Member, timeouts: &Timeouts) -> u64 {
         if member.terminating {
-            return self.advanced_ms + timeouts.start();
+            return self.last_milestone_ms + timeouts.pod_replacement_ms();
         }
 
         let allowed_ms = match &member.state {
             MemberState::Broken(_) | MemberState::Protected => return DO_NOT_WAIT,
             MemberState::Crashing(_) if self.has_restarted_too_often(member) => return DO_NOT_WAIT,
-            MemberState::Unschedulable(_) => timeouts.slack / 2,
+            MemberState::Unschedulable(_) => timeouts.margin_ms / 2,
             MemberState::Crashing(_) | MemberState::Silent(_) | MemberState::Unscheduled => {
                 let doublings = member.restarts.min(MAX_BACK_OFF_DOUBLINGS);
                 let total_back_off_ms = (FIRST_BACK_OFF_MS << doublings) - FIRST_BACK_OFF_MS;
-                timeouts.start() + total_back_off_ms
+                timeouts.pod_replacement_ms() + total_back_off_ms
             }
             MemberState::Redis(_) | MemberState::Sentinel(_) => {
-                timeouts.probes + timeouts.slack + timeouts.detection + FIRST_SYNC_MS
+                timeouts.probes_ms
+                    + timeouts.margin_ms
+                    + timeouts.failure_detection_ms
+                    + FIRST_SYNC_MS
             }
         };
-        self.advanced_ms + allowed_ms
+        self.last_milestone_ms + allowed_ms
     }
 
     fn has_restarted_too_often(&self, member: &Member) -> bool {
@@ -306,7 +309,7 @@ impl WaitProgress {
         problems: &[HealthProblem],
         timeouts: &Timeouts,
     ) -> Option<(String, u64)> {
-        if self.limit_ms.is_some() && self.cannot_recover(view, problems, timeouts) {
+        if self.fixed_deadline_ms.is_some() && self.cannot_recover(view, problems, timeouts) {
             return None;
         }
         if self.is_flapping() {
@@ -319,7 +322,7 @@ impl WaitProgress {
                 continue;
             }
 
-            let deadline = self.limit_ms.unwrap_or(own_deadline);
+            let deadline = self.fixed_deadline_ms.unwrap_or(own_deadline);
             if view.at_ms < deadline {
                 return Some((describe_wait(problem), deadline));
             }
@@ -346,7 +349,7 @@ impl WaitProgress {
         // If a pod's probe needs a write, the pod never becomes ready on a read-only master.
         // Waiting for that pod would use up the whole limit.
         self.stays_read_only(view)
-            && view.at_ms > self.advanced_ms + timeouts.probes.min(timeouts.slack)
+            && view.at_ms > self.last_milestone_ms + timeouts.probes_ms.min(timeouts.margin_ms)
     }
 
     /// Whether all servers run, and the master takes no writes while it refuses the login of each
@@ -367,7 +370,7 @@ impl WaitProgress {
         problems: &[HealthProblem],
         timeouts: &Timeouts,
     ) -> u64 {
-        let last_progress_ms = self.advanced_ms.max(self.changed_ms);
+        let last_progress_ms = self.last_milestone_ms.max(self.last_role_change_ms);
         let member = view
             .members
             .iter()
@@ -385,7 +388,7 @@ impl WaitProgress {
                 if is_blocked {
                     DO_NOT_WAIT
                 } else {
-                    last_progress_ms + timeouts.slack / 2 + timeouts.probes
+                    last_progress_ms + timeouts.margin_ms / 2 + timeouts.probes_ms
                 }
             }
             _ => last_progress_ms + timeouts.repair_ms(problem, view),
@@ -434,12 +437,12 @@ mod tests {
     use proptest::prelude::*;
 
     const TIMEOUTS: Timeouts = Timeouts {
-        slack: 15_000,
-        probes: 2000,
-        grace: 30_000,
-        detection: 5000,
-        replication: 60_000,
-        operator: None,
+        margin_ms: 15_000,
+        probes_ms: 2000,
+        grace_period_ms: 30_000,
+        failure_detection_ms: 5000,
+        repl_timeout_ms: 60_000,
+        operator_failover_ms: None,
     };
 
     fn member(pod: &str, state: MemberState, restarts: u64) -> Member {
@@ -478,7 +481,8 @@ mod tests {
 
     #[test]
     fn a_limit_replaces_the_deadline_unless_a_container_cannot_start() {
-        let limited = |seconds| WaitProgress::default().within(Some(Duration::from_secs(seconds)));
+        let limited =
+            |seconds| WaitProgress::default().with_time_limit(Some(Duration::from_secs(seconds)));
         let pending = || member("a", MemberState::Unschedulable(String::new()), 0);
         assert!(!waits(&mut limited(5), 6000, vec![pending()]));
         let mut progress = limited(600);
@@ -511,7 +515,7 @@ mod tests {
             0,
         );
         let members = vec![master, Member { ready: false, ..replica }];
-        let mut progress = WaitProgress::default().within(Some(Duration::from_secs(600)));
+        let mut progress = WaitProgress::default().with_time_limit(Some(Duration::from_secs(600)));
         assert!(waits(&mut progress, 0, members.clone()));
 
         progress.refused_replicas.insert("b".into());
@@ -533,10 +537,12 @@ mod tests {
             0,
         );
         let problem = HealthProblem::new(ProblemKind::NoMaster, &replica, String::new());
-        let (timeouts, view) =
-            (Timeouts { operator, ..TIMEOUTS }, HealthView { at_ms: 0, members: vec![replica] });
+        let (timeouts, view) = (
+            Timeouts { operator_failover_ms: operator, ..TIMEOUTS },
+            HealthView { at_ms: 0, members: vec![replica] },
+        );
         assert_eq!(
-            (timeouts.election(&view), timeouts.repair_ms(&problem, &view)),
+            (timeouts.takeover_ms(&view), timeouts.repair_ms(&problem, &view)),
             (election, repair)
         );
     }

@@ -33,7 +33,7 @@ use std::{
 };
 
 /// Short timeouts, so that a pod that is gone or frozen does not delay the poll of the others.
-pub(super) const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
+pub(super) const POLL_TIMEOUTS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
 /// How long a run waits for a Compose healthcheck that no other service waits for.
 const HEALTHCHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -45,7 +45,7 @@ pub(crate) struct DeployedServer {
     /// Finds and remembers the login for this server's pods.
     pub(crate) access: ServerAccess,
     /// Containers of its pod whose image is not available.
-    pub(crate) left_out: Vec<String>,
+    pub(crate) containers_without_image: Vec<String>,
     /// Whether the server counts as ready even if its healthcheck fails. That is so for a Compose
     /// service that no other service waits for to be healthy.
     pub(crate) serves_when_unhealthy: bool,
@@ -60,7 +60,7 @@ impl DeployedServer {
     }
 
     fn lacks_image_of(&self, container: &str) -> bool {
-        self.left_out.iter().any(|name| name == container)
+        self.containers_without_image.iter().any(|name| name == container)
     }
 
     /// Whether `container` is another container of the server's pod, and cannot start.
@@ -103,11 +103,11 @@ pub(crate) struct LiveDeployment {
     pub(crate) client: Arc<Client>,
     pub(crate) servers: Vec<Rc<DeployedServer>>,
     /// The names under which Sentinels monitor this deployment; empty if all their masters count.
-    pub(crate) monitored: Vec<String>,
+    pub(crate) monitored_names: Vec<String>,
     /// The UIDs of pods that run other manifests, and may have another login.
-    pub(super) outdated: BTreeSet<String>,
+    pub(super) outdated_pod_uids: BTreeSet<String>,
     /// The processes that faults have ended. The status of a pod may still show one as ready.
-    pub(super) ended: RefCell<Vec<Member>>,
+    pub(super) ended_by_faults: RefCell<Vec<Member>>,
     began: Instant,
     /// The latest version of each pod that a poll has seen, by UID.
     pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
@@ -123,9 +123,9 @@ impl LiveDeployment {
             target,
             client,
             servers,
-            monitored: Vec::new(),
-            outdated: BTreeSet::new(),
-            ended: RefCell::default(),
+            monitored_names: Vec::new(),
+            outdated_pod_uids: BTreeSet::new(),
+            ended_by_faults: RefCell::default(),
             began: Instant::now(),
             pods: RefCell::default(),
         }
@@ -139,7 +139,7 @@ impl LiveDeployment {
         outdated_pod_uids: BTreeSet<String>,
     ) -> Self {
         Self {
-            outdated: outdated_pod_uids,
+            outdated_pod_uids,
             began: self.began,
             pods: self.pods.clone(),
             ..Self::new(Arc::clone(&self.target), Arc::clone(&self.client), servers)
@@ -241,7 +241,7 @@ impl LiveDeployment {
             member.ready = false;
         }
 
-        if self.outdated.contains(&member.uid) {
+        if self.outdated_pod_uids.contains(&member.uid) {
             member.state = MemberState::Silent("it has not been replaced".into());
             return Ok(member);
         }
@@ -267,7 +267,7 @@ impl LiveDeployment {
 
     /// Whether the pod's status still describes a process that a fault has ended.
     fn was_ended_by_fault(&self, member: &Member) -> bool {
-        self.ended.borrow().iter().any(|ended| {
+        self.ended_by_faults.borrow().iter().any(|ended| {
             ended.uid == member.uid
                 && ended.container == member.container
                 && ended.restarts == member.restarts
@@ -291,7 +291,7 @@ impl LiveDeployment {
             &["DBSIZE"],
             &["CLUSTER", "NODES"],
         ];
-        let answers = self.client.commands(endpoint, &commands, LIMITS).await?;
+        let answers = self.client.commands(endpoint, &commands, POLL_TIMEOUTS).await?;
         let [info, role, test_write, dbsize, cluster_nodes] = &answers[..] else {
             return Err(SurvivalError::Undecided("the client lost a reply".into()));
         };
@@ -304,8 +304,8 @@ impl LiveDeployment {
         run_id.clone_from(&info.run_id);
 
         let mut redis = match info.text() {
-            Some(text) => replies::replication(&text),
-            None => replies::role(replies::items(role)),
+            Some(text) => replies::parse_replication_info(&text),
+            None => replies::parse_role(replies::items(role)),
         };
         redis.keys = dbsize.number().map_or(0, i64::unsigned_abs);
         redis.cluster = replies::cluster_nodes(&cluster_nodes.text().unwrap_or_default());
@@ -335,10 +335,12 @@ impl LiveDeployment {
         endpoint: &Endpoint,
         run_id: &mut Option<String>,
     ) -> Result<MemberState> {
-        let mut master_names = self.monitored.clone();
+        let mut master_names = self.monitored_names.clone();
         if master_names.is_empty() {
-            let masters =
-                self.client.command_within(endpoint, &["SENTINEL", "MASTERS"], LIMITS).await?;
+            let masters = self
+                .client
+                .command_within(endpoint, &["SENTINEL", "MASTERS"], POLL_TIMEOUTS)
+                .await?;
             if !has_value(&masters) {
                 return Ok(MemberState::Silent(masters.to_string()));
             }
@@ -355,7 +357,7 @@ impl LiveDeployment {
         let mut commands: Vec<&[&str]> = vec![&["INFO", "sentinel"]];
         commands.extend(master_commands.iter().map(|words| &words[..]));
 
-        let answers = self.client.commands(endpoint, &commands, LIMITS).await?;
+        let answers = self.client.commands(endpoint, &commands, POLL_TIMEOUTS).await?;
         let [info, master_answers @ ..] = &answers[..] else {
             return Err(SurvivalError::Undecided("the client lost a reply".into()));
         };
@@ -377,7 +379,7 @@ fn parse_sentinel(info: &Reply, master_answers: &[Reply]) -> SentinelStatus {
     for answers in master_answers.chunks(3) {
         let [master, replicas, sentinels] = answers else { break };
         let master = replies::pairs(replies::items(master));
-        let monitor = replies::monitor(&master, replicas, sentinels);
+        let monitor = replies::parse_monitored_master(&master, replicas, sentinels);
         if !monitor.name.is_empty() {
             monitors.push(monitor);
         }
@@ -435,7 +437,7 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
         is_unhealthy,
         blocked_sidecar: blocked_sidecar.map(str::to_owned),
         terminating: metadata.deletion_timestamp.is_some(),
-        restarts: restarts_before(&pod.json, &id.name) + container.restarts,
+        restarts: restarts_of_prerequisites(&pod.json, &id.name) + container.restarts,
         last_exit: container.last_exit.map(|exit| (exit.reason.to_owned(), exit.code)),
         restarted: ContainerStatus::all(&pod.json).filter_map(restart_record).collect(),
         ..Member::default()
@@ -443,7 +445,7 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
 }
 
 /// Counts the restarts of the init containers, and of the sidecar that `container` is waiting for.
-fn restarts_before(pod: &Value, container: &str) -> u64 {
+fn restarts_of_prerequisites(pod: &Value, container: &str) -> u64 {
     let awaited = ContainerStatus::awaited_by(pod, container).next();
     ContainerStatus::all(pod)
         .filter(|status| status.kind == ContainerKind::Init || Some(*status) == awaited)

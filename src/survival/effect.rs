@@ -97,8 +97,9 @@ fn loses_master_role(old: &Member, view: &HealthView) -> bool {
         return true;
     }
 
-    view.monitors()
-        .any(|(_, monitor)| monitor.names(old) && monitor.flags.contains("failover_in_progress"))
+    view.monitors().any(|(_, monitor)| {
+        monitor.points_to(old) && monitor.flags.contains("failover_in_progress")
+    })
 }
 
 /// Tracks when a condition, such as "Redis is healthy", became true. The exact moment lies between
@@ -106,15 +107,15 @@ fn loses_master_role(old: &Member, view: &HealthView) -> bool {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Recovery {
     /// The last poll at which the condition did not hold.
-    pub(crate) missed_at: Option<Instant>,
+    pub(crate) last_failing_poll: Option<Instant>,
     /// The first poll since which the condition has held; `None` if it does not hold now.
     pub(crate) held_since: Option<Instant>,
     /// A lower bound of the time for which the condition did not hold: the total time between
     /// successive polls at which it did not.
-    pub(crate) missed_for: Duration,
+    pub(crate) failed_at_least: Duration,
     /// An upper bound of that time. It adds the gaps to the polls before and after the failing
     /// polls.
-    pub(crate) missed_at_most: Duration,
+    pub(crate) failed_at_most: Duration,
     /// The time of the latest poll.
     pub(crate) polled_at: Option<Instant>,
 }
@@ -130,7 +131,7 @@ impl Recovery {
         }
 
         if let Some(previous_poll) = previous_poll {
-            self.missed_at_most += polled_at.saturating_duration_since(previous_poll);
+            self.failed_at_most += polled_at.saturating_duration_since(previous_poll);
         }
         if holds {
             self.held_since = Some(polled_at);
@@ -138,11 +139,11 @@ impl Recovery {
         }
 
         if self.held_since.is_none()
-            && let Some(missed_at) = self.missed_at
+            && let Some(missed_at) = self.last_failing_poll
         {
-            self.missed_for += polled_at.saturating_duration_since(missed_at);
+            self.failed_at_least += polled_at.saturating_duration_since(missed_at);
         }
-        self.missed_at = Some(polled_at);
+        self.last_failing_poll = Some(polled_at);
         self.held_since = None;
     }
 }
@@ -220,10 +221,10 @@ mod tests {
             assert_eq!(
                 recovery,
                 Recovery {
-                    missed_at: missed.map(at),
+                    last_failing_poll: missed.map(at),
                     held_since,
-                    missed_for,
-                    missed_at_most,
+                    failed_at_least: missed_for,
+                    failed_at_most: missed_at_most,
                     polled_at: Some(at(9))
                 },
                 "{polls:?}"

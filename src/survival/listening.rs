@@ -177,12 +177,12 @@ pub(super) struct ClientListEntry<'l> {
     pub(super) level: ListeningLevel,
     /// Seconds since the connection asked for a job. `None` if it is blocked, or if its last
     /// command was not a pop.
-    pub(super) popped_s: Option<u64>,
+    pub(super) seconds_since_pop: Option<u64>,
 }
 
 impl<'l> ClientListEntry<'l> {
     pub(super) fn asks_for_jobs(&self) -> bool {
-        self.level.blocked > 0 || self.popped_s.is_some()
+        self.level.blocked > 0 || self.seconds_since_pop.is_some()
     }
 
     pub(super) fn parse(line: &'l str) -> Option<Self> {
@@ -201,7 +201,7 @@ impl<'l> ClientListEntry<'l> {
             command,
             database: client_number(line, "db"),
             level: ListeningLevel { blocked: is_blocked.into(), subscriptions },
-            popped_s: (is_pop && !is_blocked).then(|| client_number(line, "idle")),
+            seconds_since_pop: (is_pop && !is_blocked).then(|| client_number(line, "idle")),
         })
     }
 }
@@ -233,7 +233,7 @@ mod tests {
             let line = format!("id=3 laddr=10.9.9.9:6379 addr={host}:4711 name={name} idle=2 db=3 flags={flags} psub={psub} sub={sub} cmd={command}");
             let (pops, is_blocked) = (command != "wait", flags == "b");
             let level = ListeningLevel { blocked: (pops && is_blocked).into(), subscriptions: sub + psub };
-            prop_assert_eq!(ClientListEntry::parse(&line), Some(ClientListEntry { ip: &ip, command: &command, database: 3, level, popped_s: (pops && !is_blocked).then_some(2) }));
+            prop_assert_eq!(ClientListEntry::parse(&line), Some(ClientListEntry { ip: &ip, command: &command, database: 3, level, seconds_since_pop: (pops && !is_blocked).then_some(2) }));
         }
     }
 }

@@ -43,7 +43,7 @@ pub use result::{Failover, Fate, InFlight, Rollback, Severity};
 use traffic::TrafficError;
 
 /// The start of the message for an upgrade that was skipped because the old manifests are broken.
-pub(crate) const OLD_DO_NOT_RUN: &str = "the old manifests do not run";
+pub(crate) const OLD_MANIFESTS_DO_NOT_RUN: &str = "the old manifests do not run";
 
 /// An error that ends a run without an observation.
 #[derive(Debug, thiserror::Error)]

@@ -13,7 +13,7 @@ use super::{
     result::Rollback,
     view::{HealthProblem, HealthView, RedisTopology},
 };
-use crate::{manifest::Place, survival::events::Fills};
+use crate::{manifest::Place, survival::events::FilledResource};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -141,7 +141,7 @@ impl EventObservation {
     }
 
     /// Whether the event is one that fills this resource, such as the memory or the volume.
-    pub(crate) fn filled(&self, resource: Fills) -> bool {
+    pub(crate) fn filled(&self, resource: FilledResource) -> bool {
         self.event.is_some_and(|event| event.traits().fills == Some(resource))
     }
 
@@ -336,7 +336,7 @@ pub(crate) struct OpenLogin {
 impl OpenLogin {
     /// Whether both logins get in the same way. The workload is ignored, as it may have been
     /// renamed.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    pub(super) fn is_same_way_in(&self, other: &Self) -> bool {
         self.user == other.user && self.has_requirepass == other.has_requirepass
     }
 }

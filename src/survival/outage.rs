@@ -9,7 +9,7 @@ use super::observation::{EventObservation, WriteOutcome, WriteStreak};
 use std::ops::Range;
 
 /// A write that takes this long counts as a wait. Clients write at least every 20 ms.
-pub(super) const WAIT_MS: u64 = 50;
+pub(super) const SLOW_WRITE_MS: u64 = 50;
 /// Waits shorter than this are not added up. A busy machine causes them at any time, so their sum
 /// would grow with the length of the run. Only the longest of them can count.
 const HICCUP_MS: u64 = 500;
@@ -22,7 +22,7 @@ pub(crate) struct FaultOutage {
     /// The total length of all interruptions.
     pub(crate) down_ms: u64,
     /// Whether writes still failed when the clients stopped.
-    pub(crate) is_open: bool,
+    pub(crate) is_ongoing: bool,
 }
 
 /// The periods between two acknowledgements in which clients could not write.
@@ -41,7 +41,7 @@ impl EventObservation {
         for shard in &self.shards {
             outages.push(shard_outage(&shard.writes, window, self.skipped_until_ms)?);
         }
-        outages.into_iter().max_by_key(|outage| (outage.is_open, outage.down_ms))
+        outages.into_iter().max_by_key(|outage| (outage.is_ongoing, outage.down_ms))
     }
 }
 
@@ -75,7 +75,7 @@ fn shard_outage(
     let mut outage = FaultOutage {
         from_ms: gaps.iter().map(|gap| gap.start).min().unwrap_or(window.start),
         down_ms: gaps.iter().map(length).sum(),
-        is_open,
+        is_ongoing: is_open,
     };
 
     // A single wait is the outage if it is longer than that total, or as long and later.
@@ -163,7 +163,7 @@ mod tests {
     ) {
         assert_eq!(
             shard_outage(writes, &(1000..u64::MAX), skipped),
-            Some(FaultOutage { from_ms: 1000, down_ms, is_open: false })
+            Some(FaultOutage { from_ms: 1000, down_ms, is_ongoing: false })
         );
     }
 
@@ -172,11 +172,11 @@ mod tests {
         let writes = [served(0, 1000, &[]), failed(1020, 5000)];
         assert_eq!(
             shard_outage(&writes, &(1000..2000), None),
-            Some(FaultOutage { from_ms: 1000, down_ms: 0, is_open: false })
+            Some(FaultOutage { from_ms: 1000, down_ms: 0, is_ongoing: false })
         );
         assert_eq!(
             shard_outage(&writes, &(2000..u64::MAX), None),
-            Some(FaultOutage { from_ms: 1000, down_ms: 4000, is_open: true })
+            Some(FaultOutage { from_ms: 1000, down_ms: 4000, is_ongoing: true })
         );
         assert_eq!(shard_outage(&writes[1..], &(0..u64::MAX), None), None);
     }

@@ -26,7 +26,7 @@ pub(super) fn entries(reply: &Reply) -> impl Iterator<Item = BTreeMap<String, St
 }
 
 /// Parses `INFO replication`.
-pub(super) fn replication(info: &str) -> RedisStatus {
+pub(super) fn parse_replication_info(info: &str) -> RedisStatus {
     let number = |name| field(info, name).and_then(|value| value.parse().ok()).unwrap_or(0);
     RedisStatus {
         follows: field(info, "master_host").map(Into::into),
@@ -43,7 +43,7 @@ pub(super) fn replication(info: &str) -> RedisStatus {
 ///
 /// A master replies `master, offset, replicas`. A replica replies
 /// `slave, host, port, link state, offset`.
-pub(super) fn role(items: &[Value]) -> RedisStatus {
+pub(super) fn parse_role(items: &[Value]) -> RedisStatus {
     let text = |index: usize| items.get(index).and_then(Value::text);
     let is_replica = text(0).as_deref() == Some("slave");
     let offset_index = if is_replica { 4 } else { 1 };
@@ -88,7 +88,7 @@ fn slot_range(word: &str) -> Option<(u16, u16)> {
 }
 
 /// Combines an entry of `SENTINEL MASTERS` with that master's replicas and Sentinels.
-pub(super) fn monitor(
+pub(super) fn parse_monitored_master(
     master: &BTreeMap<String, String>,
     replicas: &Reply,
     sentinels: &Reply,
@@ -183,7 +183,7 @@ mod tests {
 
         #[test]
         fn a_field_is_not_taken_for_one_with_a_longer_name(id in "[0-9a-f]{40}", offset: u64) {
-            let redis = replication(&format!("role:master\r\nmaster_replid2:0\r\nmaster_replid:{id}\r\nmaster_repl_offset:{offset}\r\n"));
+            let redis = parse_replication_info(&format!("role:master\r\nmaster_replid2:0\r\nmaster_replid:{id}\r\nmaster_repl_offset:{offset}\r\n"));
             prop_assert_eq!(redis, RedisStatus { replication_id: id, offset, ..RedisStatus::default() });
         }
     }

@@ -22,10 +22,10 @@ pub(crate) struct HealthExpectations {
     /// The number of masters; `None` until the deployment has started.
     pub(crate) masters: Option<usize>,
     /// Whether the readiness probe passes on masters only, which keeps replicas out of the Service.
-    pub(crate) unready_replicas: bool,
+    pub(crate) has_unready_replicas_by_design: bool,
     /// The replicas that the manifests make follow another replica. Each pair has the workload of
     /// the follower, and the workload that it follows.
-    pub(crate) chained: Vec<(String, String)>,
+    pub(crate) chained_replicas: Vec<(String, String)>,
 }
 
 impl HealthExpectations {
@@ -38,7 +38,7 @@ impl HealthExpectations {
             return false;
         }
 
-        self.chained.iter().any(|(follower, followed)| {
+        self.chained_replicas.iter().any(|(follower, followed)| {
             *follower == replica.workload && *followed != master.workload
         })
     }
@@ -134,7 +134,7 @@ impl HealthView {
 
     /// Returns how many Sentinels name this Redis as master.
     pub(crate) fn votes(&self, member: &Member) -> usize {
-        self.monitors().filter(|(_, monitor)| monitor.names(member)).count()
+        self.monitors().filter(|(_, monitor)| monitor.points_to(member)).count()
     }
 
     /// Returns the replicas that are in sync with this master.
@@ -270,7 +270,7 @@ impl HealthView {
             return None;
         }
 
-        let is_unready_by_design = expected.unready_replicas
+        let is_unready_by_design = expected.has_unready_replicas_by_design
             && self.replicas().any(|(replica, redis)| replica.uid == member.uid && redis.link_up);
         if is_unready_by_design {
             return None;
@@ -434,8 +434,9 @@ impl HealthView {
         monitor: &MonitoredMaster,
         expected: &HealthExpectations,
     ) -> Option<HealthProblem> {
-        let healthy_master =
-            self.masters().find(|(master, _)| monitor.names(master) && monitor.flags == "master");
+        let healthy_master = self
+            .masters()
+            .find(|(master, _)| monitor.points_to(master) && monitor.flags == "master");
         let Some((master, _)) = healthy_master else {
             let text = sentinel.to_string();
             return Some(HealthProblem::new(ProblemKind::SentinelWithoutMaster, sentinel, text));
@@ -518,7 +519,7 @@ mod tests {
             .collect();
         assert_eq!(
             view.sentinel_problems(&HealthExpectations {
-                chained,
+                chained_replicas: chained,
                 ..HealthExpectations::default()
             })
             .len(),

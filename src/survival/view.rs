@@ -240,7 +240,7 @@ impl HealthView {
 
     /// Returns a member that an operator's master Service gets wrong: a ready replica that the
     /// Service selects, or else a master if the Service selects none.
-    pub(crate) fn misselected(&self) -> Option<&Member> {
+    pub(crate) fn wrongly_selected_member(&self) -> Option<&Member> {
         let selected_replica =
             self.replicas().find(|(member, _)| member.ready && member.is_selected == Some(true));
         if let Some((replica, _)) = selected_replica {
@@ -270,8 +270,8 @@ impl HealthView {
     }
 
     /// Whether the master that a Sentinel reports is a replica.
-    pub(crate) fn names_a_replica(&self, monitor: &MonitoredMaster) -> bool {
-        self.replicas().any(|(replica, _)| monitor.names(replica))
+    pub(crate) fn reports_replica_as_master(&self, monitor: &MonitoredMaster) -> bool {
+        self.replicas().any(|(replica, _)| monitor.points_to(replica))
     }
 }
 
@@ -293,7 +293,8 @@ impl Member {
     }
 
     /// Says what the operator's master Service gets wrong about this member, as in
-    /// `selects the replica redis-1`. The member must come from [`HealthView::misselected`].
+    /// `selects the replica redis-1`. The member must come from
+    /// [`HealthView::wrongly_selected_member`].
     pub(crate) fn describe_misselection(&self) -> String {
         let wrong_selection = if self.is_selected == Some(true) {
             "selects the replica"
@@ -339,7 +340,7 @@ impl RedisStatus {
 
 impl MonitoredMaster {
     /// Whether the Sentinel reports this member as the master.
-    pub(crate) fn names(&self, member: &Member) -> bool {
+    pub(crate) fn points_to(&self, member: &Member) -> bool {
         if member.is_sentinel {
             return false;
         }

@@ -26,9 +26,9 @@ pub struct Disk {
     /// processes have exited.
     pub dropped: Option<Result<u64, String>>,
     /// Notify this to block all further syncs. A thread that syncs then waits until it is killed.
-    pub(crate) hold: std::sync::Arc<tokio::sync::Notify>,
+    pub(crate) block_syncs: std::sync::Arc<tokio::sync::Notify>,
     /// Whether a thread is blocked in a sync because of `hold`.
-    pub(crate) is_held: bool,
+    pub(crate) is_sync_blocked: bool,
 }
 
 /// A resizable volume with its own file system.

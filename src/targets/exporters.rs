@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 /// The annotation of a pod template that holds a hash of the removed containers, so that a change
 /// to them still replaces the pods.
-const ANNOTATION: &str = "redis-conformance.io/missing-exporters";
+const REMOVED_EXPORTERS_ANNOTATION: &str = "redis-conformance.io/missing-exporters";
 
 impl Applied {
     /// Removes the exporters that have no image from `outgoing`, the JSON that is applied for
@@ -52,7 +52,8 @@ impl Applied {
 
         let mut hasher = DefaultHasher::new();
         removed.hash(&mut hasher);
-        template["metadata"]["annotations"][ANNOTATION] = hasher.finish().to_string().into();
+        template["metadata"]["annotations"][REMOVED_EXPORTERS_ANNOTATION] =
+            hasher.finish().to_string().into();
     }
 }
 

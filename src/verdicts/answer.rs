@@ -58,7 +58,7 @@ impl Fix {
 impl ScenarioResult {
     /// Returns the errors that rules found. If no rule explains a violation, the scenario has only
     /// one error, whose id is that of its guarantee. That error is left out here.
-    pub(crate) fn causes(&self) -> impl Iterator<Item = &Finding> {
+    pub(crate) fn rule_errors(&self) -> impl Iterator<Item = &Finding> {
         self.errors().filter(|error| error.id != self.guarantee)
     }
 

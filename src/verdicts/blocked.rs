@@ -6,7 +6,7 @@
 
 use super::{
     Cause, Guarantee, Outcome, ScenarioResult, Verdict,
-    cause::BLOCKED,
+    cause::BLOCKED_PREFIX,
     finding::{Finding, GuaranteeGap, Severity},
     step_and_message,
 };
@@ -14,11 +14,11 @@ use crate::manifest::Place;
 
 impl ScenarioResult {
     /// Marks a failed scenario as blocked.
-    pub(crate) fn block(&mut self) {
+    pub(crate) fn mark_blocked(&mut self) {
         if !self.is_blocked()
             && let Outcome::Failed { message, .. } = &mut self.outcome
         {
-            message.insert_str(0, BLOCKED);
+            message.insert_str(0, BLOCKED_PREFIX);
             self.gap = Some(GuaranteeGap::Blocked);
         }
     }
@@ -29,7 +29,7 @@ impl ScenarioResult {
     }
 
     /// Returns the first line of the reason why the scenario did not pass.
-    pub(super) fn first_line(&self) -> &str {
+    pub(super) fn first_line_of_reason(&self) -> &str {
         let reason = match &self.cause {
             Some(cause) => cause.text.as_str(),
             None => {
@@ -43,7 +43,7 @@ impl ScenarioResult {
 
 impl Finding {
     /// Returns the finding with which the command `gate` lists a fault that blocks guarantees.
-    pub(super) fn blocker(text: &str, place: Option<Place>) -> Self {
+    pub(super) fn blocking_fault(text: &str, place: Option<Place>) -> Self {
         Self {
             severity: Severity::Error,
             gap: Some(GuaranteeGap::Blocked),
@@ -70,14 +70,14 @@ impl<'v> Guarantee<'v> {
 
 impl Verdict {
     /// Returns the number of blocked guarantees. [`Verdict::counts`] counts them as violated.
-    pub(crate) fn blocked(&self) -> usize {
+    pub(crate) fn blocked_count(&self) -> usize {
         self.guarantees().iter().filter(|guarantee| guarantee.is_blocked()).count()
     }
 
     /// Returns a scenario that passed only because the run took out a crashing container, with that
     /// crash as the cause. A crash that another scenario reports as its failure is skipped. Such a
     /// crash fails the run, although the scenario passed.
-    pub(crate) fn bypassed_fault(&self) -> Option<(&ScenarioResult, &Cause)> {
+    pub(crate) fn bypassed_crash(&self) -> Option<(&ScenarioResult, &Cause)> {
         for scenario in &self.scenarios {
             if scenario.outcome == Outcome::Passed
                 && let Some(cause) = &scenario.cause
@@ -115,7 +115,7 @@ mod tests {
             Outcome::Failed { step: String::new(), message: "blocked: by a proxy".into() },
         );
         assert!(!scenario.is_blocked());
-        scenario.block();
+        scenario.mark_blocked();
         let read: ScenarioResult =
             serde_json::from_value(serde_json::json!(scenario)).expect("a scenario");
         assert!(read.is_blocked() && verdict(&[&read]).findings().is_empty());
@@ -129,7 +129,7 @@ mod tests {
             Outcome::Failed { step: String::new(), message: "no pod".into() },
         );
         let mut blocked = failed.clone();
-        blocked.block();
+        blocked.mark_blocked();
         let bypassed = ScenarioResult {
             cause: Some(Cause { text: "it crashes".into(), ..Cause::default() }),
             ..passed.clone()

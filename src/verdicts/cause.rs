@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// Begins the message of a blocked scenario, for readers of JSON and JUnit. A scenario is blocked
 /// if it failed because of a fault that its guarantee is not about.
-pub(super) const BLOCKED: &str = "blocked: ";
+pub(super) const BLOCKED_PREFIX: &str = "blocked: ";
 
 /// Why a scenario did not pass. It leaves out what differs between two attempts: the pod, the time
 /// and the port.
@@ -57,8 +57,8 @@ impl CauseKey {
             (_, Outcome::Passed) => return None,
             (Some(cause), _) => cause.text.clone(),
             // If rules have found the cause, their ids identify it.
-            (None, Outcome::Failed { .. }) if scenario.causes().next().is_some() => {
-                scenario.causes().map(|error| error.id.as_str()).collect()
+            (None, Outcome::Failed { .. }) if scenario.rule_errors().next().is_some() => {
+                scenario.rule_errors().map(|error| error.id.as_str()).collect()
             }
             (None, Outcome::Unsupported { capability, reason }) => {
                 format!("{capability}: {reason}")
@@ -92,7 +92,7 @@ pub(crate) fn mask_numbered_words(text: &str) -> String {
 pub(crate) fn step_and_message(outcome: &Outcome) -> (&str, &str) {
     match outcome {
         Outcome::Failed { step, message } | Outcome::Broken { step, message } => {
-            (step, message.strip_prefix(BLOCKED).unwrap_or(message))
+            (step, message.strip_prefix(BLOCKED_PREFIX).unwrap_or(message))
         }
         Outcome::Skipped { reason } | Outcome::Unsupported { reason, .. } => ("", reason),
         Outcome::Passed => ("", ""),

@@ -147,7 +147,7 @@ impl Verdict {
         }
         let is_run_of_events = self.scenarios.iter().all(|scenario| scenario.survival.is_some());
         if is_run_of_events {
-            return self.exit_of_survival(strict);
+            return self.exit_for_events(strict);
         }
 
         if let Some(reason) = self.describe_faults() {
@@ -164,7 +164,7 @@ impl Verdict {
         }
 
         if counts.undecided > 0 || self.scenarios.iter().any(has_stand_in_that_does_not_start) {
-            return Ending::new(Exit::Undecided, format!("not tested: {}", self.gaps()));
+            return Ending::new(Exit::Undecided, format!("not tested: {}", self.untested_ids()));
         }
         if let Some(reason) = self.first_untested_subject() {
             return Ending::new(Exit::Undecided, reason);
@@ -175,7 +175,7 @@ impl Verdict {
                 Exit::Undecided,
                 format!(
                     "pods cannot run as the users that they need here; not tested: {}",
-                    self.gaps()
+                    self.untested_ids()
                 ),
             );
         }
@@ -222,7 +222,7 @@ impl Verdict {
             return Ending::new(Exit::Conformant, format!("{subject} {verb}"));
         }
         if strict {
-            let reason = format!("not tested: {}; --strict requires all", self.gaps());
+            let reason = format!("not tested: {}; --strict requires all", self.untested_ids());
             return Ending::new(Exit::Undecided, reason);
         }
 
@@ -243,7 +243,7 @@ impl Verdict {
     /// found none.
     fn describe_faults(&self) -> Option<String> {
         let counts = self.counts();
-        let blocked = self.blocked();
+        let blocked = self.blocked_count();
         let violated = counts.violated - blocked;
         let mut parts = Vec::new();
 
@@ -264,14 +264,14 @@ impl Verdict {
         if blocked > 0 && violated > 0 {
             parts.push(format!("{blocked} {verb} blocked"));
         } else if blocked > 0 {
-            let id_list = ids(self.guarantees().into_iter().filter(Guarantee::is_blocked));
+            let id_list = join_ids(self.guarantees().into_iter().filter(Guarantee::is_blocked));
             parts.push(format!(
                 "{} {verb} blocked by another fault: {id_list}",
                 plural(blocked, "guarantee")
             ));
         }
 
-        if let Some((_, cause)) = self.bypassed_fault() {
+        if let Some((_, cause)) = self.bypassed_crash() {
             parts.push(cause.text.clone());
         }
 
@@ -306,7 +306,7 @@ impl Verdict {
         is_wanted: impl Fn(Standing, &Survival) -> bool,
     ) -> Option<String> {
         let matching = self
-            .rows()
+            .event_and_worker_results()
             .filter(|(scenario, survival)| is_wanted(scenario.outcome.standing(), survival));
         let events: BTreeSet<_> = matching.map(|(_, survival)| survival.event).collect();
         if events.is_empty() {
@@ -320,7 +320,7 @@ impl Verdict {
     /// Describes the first doubt, with the events that have it. A doubt is a reason why an event
     /// that lost no writes still proves nothing.
     fn describe_doubt(&self) -> Option<String> {
-        let doubt = self.events().find_map(|(_, survival)| survival.doubt())?;
+        let doubt = self.event_results().find_map(|(_, survival)| survival.doubt())?;
         let kept = self.list_events("this run kept the writes at", |_, survival| {
             survival.doubt() == Some(doubt)
         })?;
@@ -329,11 +329,12 @@ impl Verdict {
 
     /// Whether there are events, and all of them ended with this fate.
     fn all_events_ended_as(&self, fate: survival::Fate) -> bool {
-        self.events().next().is_some() && self.events().all(|(_, survival)| survival.fate == fate)
+        self.event_results().next().is_some()
+            && self.event_results().all(|(_, survival)| survival.fate == fate)
     }
 
     /// Returns the exit code of a run in which every scenario is about an event.
-    fn exit_of_survival(&self, strict: bool) -> Ending {
+    fn exit_for_events(&self, strict: bool) -> Ending {
         if let Some(reason) = self.describe_event_errors() {
             return Ending::new(Exit::Violated, reason);
         }
@@ -376,7 +377,7 @@ impl Verdict {
         }
 
         if self.all_events_ended_as(survival::Fate::NeverStarts)
-            && self.events().all(|(_, survival)| survival.acknowledged == 0)
+            && self.event_results().all(|(_, survival)| survival.acknowledged == 0)
         {
             return Some("Redis does not start".to_owned());
         }
@@ -405,7 +406,7 @@ impl Verdict {
 
         let mut parts: Vec<String> =
             [accepted_loss, doubt, not_recovered].into_iter().flatten().collect();
-        if parts.is_empty() && self.events().next().is_some() {
+        if parts.is_empty() && self.event_results().next().is_some() {
             parts.push("no acknowledged write is lost".to_owned());
         }
         parts.extend(workers);
@@ -416,7 +417,7 @@ impl Verdict {
     /// Explains why lost writes do not fail the run; `None` if no write was lost.
     fn describe_accepted_loss(&self) -> Option<String> {
         let losing_results: Vec<&Survival> = self
-            .events()
+            .event_results()
             .map(|(_, survival)| survival)
             .filter(|survival| survival.loses_earlier_writes())
             .collect();
@@ -451,9 +452,10 @@ impl Verdict {
     /// Says whether the workers (applications that wait for jobs or messages) listen to Redis again
     /// after the events. `None` if that is not known for any of them.
     fn describe_workers(&self) -> Option<&'static str> {
-        let workers = self.rows().flat_map(|(_, survival)| &survival.details.workers);
+        let workers =
+            self.event_and_worker_results().flat_map(|(_, survival)| &survival.details.workers);
         // `false` is less than `true`, so one worker that does not listen again decides.
-        let all_listen = workers.filter_map(|worker| worker.listens.verdict()).min()?;
+        let all_listen = workers.filter_map(|worker| worker.listens.is_listening_again()).min()?;
         if all_listen {
             Some("the tested workers listen again")
         } else {
@@ -467,7 +469,7 @@ impl Verdict {
     pub(crate) fn exit_with_required(&self, strict: bool, required: &[survival::Event]) -> Ending {
         use survival::Fate;
         let ending = self.exit(strict);
-        let results = self.required(required);
+        let results = self.fates_of_required_events(required);
         let losing_events = list_required(&results, &[Fate::Loses, Fate::NeverStarts]);
         let untested = list_required(&results, &[Fate::NotTried]);
 
@@ -493,14 +495,15 @@ impl Verdict {
 
     /// Lists the ids of the guarantees with this standing, except for blocked ones.
     fn ids_with(&self, standing: Standing) -> String {
-        ids(self
-            .guarantees()
-            .into_iter()
-            .filter(|guarantee| guarantee.standing == standing && !guarantee.is_blocked()))
+        join_ids(
+            self.guarantees()
+                .into_iter()
+                .filter(|guarantee| guarantee.standing == standing && !guarantee.is_blocked()),
+        )
     }
 
     /// Lists the ids of the guarantees of which at least one scenario could not be tested here.
-    fn gaps(&self) -> String {
+    fn untested_ids(&self) -> String {
         let mut guarantees = self.guarantees();
         guarantees.sort_by_cached_key(|guarantee| id_order(&guarantee.id));
         let gaps = guarantees.into_iter().filter_map(|guarantee| match guarantee.standing {
@@ -627,7 +630,7 @@ impl Mutation {
 }
 
 /// Lists the sorted ids of the guarantees, such as `HA-2, HA-3`.
-fn ids<'v>(guarantees: impl IntoIterator<Item = Guarantee<'v>>) -> String {
+fn join_ids<'v>(guarantees: impl IntoIterator<Item = Guarantee<'v>>) -> String {
     let guarantees = Vec::from_iter(guarantees);
     sorted_ids(&Vec::from_iter(&guarantees)).join(", ")
 }

@@ -14,7 +14,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 
 /// Begins the last sentence of a finding that rests on a guess.
-pub(crate) const ASSUMES: &str = " This assumes that ";
+pub(crate) const ASSUMPTION_PREFIX: &str = " This assumes that ";
 
 /// One cause, reported once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,7 +20,7 @@ use serde::Serialize;
 use std::{cmp::Reverse, fmt};
 
 /// The id of a loss or failure that no rule explains, such as one in an older report.
-pub(crate) const SURVIVAL: &str = "survival";
+pub(crate) const SURVIVAL_RULE_ID: &str = "survival";
 
 /// A finding with the manifests that it is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -164,7 +164,7 @@ impl Finding {
 
     /// Moves the finding to the line of a chart's values, if one is given. Its old location is kept
     /// in `related`.
-    pub(crate) fn move_to(&mut self, place: Option<Place>) {
+    pub(crate) fn move_to_values_line(&mut self, place: Option<Place>) {
         if let Some(place) = place {
             self.related.extend(self.place.replace(place));
         }
@@ -172,7 +172,7 @@ impl Finding {
 
     /// Returns the files by which an `accept` entry of the config file can name this finding.
     /// `path` takes the place of its own file if the finding has no line.
-    pub(crate) fn files<'f>(
+    pub(crate) fn files_for_accept<'f>(
         &'f self,
         path: &'f std::path::Path,
     ) -> impl Iterator<Item = &'f std::path::Path> {
@@ -259,7 +259,7 @@ impl ScenarioResult {
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let Some(survival) = &self.survival else { return self.findings.clone() };
         let failed = self.outcome.standing() == Standing::Violated;
-        let loses_needed_data = survival.loses() && !survival.details.may_lose_data;
+        let loses_needed_data = survival.fails_requirement() && !survival.details.may_lose_data;
         let severity = if failed { Severity::Error } else { Severity::Warning };
 
         let mut findings = survival.details.findings.clone();
@@ -267,14 +267,14 @@ impl ScenarioResult {
             findings.retain(|finding| finding.severity == Severity::Warning);
         } else if findings.is_empty() && (failed || loses_needed_data) {
             for cause in &survival.causes {
-                let finding = survival.finding(SURVIVAL, severity, cause.text.clone());
+                let finding = survival.finding(SURVIVAL_RULE_ID, severity, cause.text.clone());
                 findings.push(Finding { place: cause.place.clone(), ..finding });
             }
         }
 
         if failed && findings.iter().all(|finding| finding.severity != Severity::Error) {
             let (_, message) = step_and_message(&self.outcome);
-            let finding = survival.finding(SURVIVAL, severity, message.into());
+            let finding = survival.finding(SURVIVAL_RULE_ID, severity, message.into());
             findings.push(Finding { place: self.manifests.first().cloned(), ..finding });
         }
         findings
@@ -317,7 +317,7 @@ impl Verdict {
 
     fn findings_and_hints(&self) -> Vec<Reported> {
         let mut merged: Vec<Reported> = Vec::new();
-        for (scenario, survival) in self.rows() {
+        for (scenario, survival) in self.event_and_worker_results() {
             for finding in self.findings_of(scenario) {
                 add_event_finding(&mut merged, finding, &scenario.system, survival);
             }
@@ -378,7 +378,7 @@ impl Verdict {
         let Some(survival) = scenario.survival.as_deref() else { return findings };
 
         let events_of_redis: Vec<(&ScenarioResult, &Survival)> = self
-            .events()
+            .event_results()
             .filter(|(other, other_survival)| {
                 other.system == scenario.system && other_survival.redis == survival.redis
             })
@@ -477,7 +477,7 @@ fn is_superseded_prediction(
     events: &[(&ScenarioResult, &Survival)],
 ) -> bool {
     let [event] = finding.events[..] else { return false };
-    if finding.basis != Basis::Predicted || !event.is_on_request() || event == survival.event {
+    if finding.basis != Basis::Predicted || !event.is_opt_in() || event == survival.event {
         return false;
     }
     events.iter().any(|(_, other_survival)| {
@@ -489,7 +489,7 @@ fn not_tested_finding(scenario: &ScenarioResult, survival: &Survival) -> Finding
     let (_, message) = step_and_message(&scenario.outcome);
     let reason = survival.reason.as_deref().unwrap_or(message);
     let scope = if survival.details.only_workers { " with its applications" } else { "" };
-    let mut text = format!("{} was not tested{scope}: {reason}", survival.name());
+    let mut text = format!("{} was not tested{scope}: {reason}", survival.redis_name());
     if survival.details.of_compose {
         text = in_compose_words(&survival.details.compose_names.restore(&text));
     }

@@ -70,7 +70,7 @@ impl Guarantee<'_> {
     }
 
     /// Whether the guarantee holds, wholly or in part, and has a warning.
-    pub(crate) fn warns(&self) -> bool {
+    pub(crate) fn holds_with_warning(&self) -> bool {
         self.standing <= Standing::HoldsInPart
             && self.scenarios.iter().any(|scenario| !scenario.findings.is_empty())
     }

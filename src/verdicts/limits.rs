@@ -26,71 +26,71 @@ pub(crate) struct SurvivalLimits {
 impl SurvivalLimits {
     /// Describes the outage if it was too long and the loss is within its limit. Other scenarios
     /// that ran at the same time may have caused such an outage, so the caller tries again.
-    pub(crate) fn long_outage(&self, survival: &Survival) -> Option<String> {
+    pub(crate) fn describe_long_outage(&self, survival: &Survival) -> Option<String> {
         let loses_too_much = matches!(
-            self.max_loss.map(|limit| loss(survival, limit)),
-            Some(Measured::TooLong(_) | Measured::Exceeded(_))
+            self.max_loss.map(|limit| compare_loss(survival, limit)),
+            Some(LimitCheck::TooLong(_) | LimitCheck::Exceeded(_))
         );
-        match outage(survival, self.max_outage?) {
-            Measured::TooLong(description) if !loses_too_much => Some(description),
+        match compare_outage(survival, self.max_outage?) {
+            LimitCheck::TooLong(description) if !loses_too_much => Some(description),
             _ => None,
         }
     }
 }
 
 /// How one event compares with a limit.
-enum Measured {
+enum LimitCheck {
     /// Nothing was measured.
-    Nothing,
-    Within,
+    NotMeasured,
+    WithinLimit,
     /// A measured time is over the limit. A stalled machine can cause this.
     TooLong(String),
     /// The limit is exceeded in a way that timing cannot explain.
     Exceeded(String),
 }
 
-fn outage(survival: &Survival, limit: Duration) -> Measured {
+fn compare_outage(survival: &Survival, limit: Duration) -> LimitCheck {
     if survival.stays_down() {
-        return Measured::Exceeded("Redis did not recover".into());
+        return LimitCheck::Exceeded("Redis did not recover".into());
     }
     if survival.fate == Fate::Waits {
-        return Measured::Exceeded("Redis is down until its node or master returns".into());
+        return LimitCheck::Exceeded("Redis is down until its node or master returns".into());
     }
 
     match survival.down_ms.map(Duration::from_millis) {
         Some(down) if down > limit => {
-            Measured::TooLong(format!("clients could not write for {down:?}"))
+            LimitCheck::TooLong(format!("clients could not write for {down:?}"))
         }
-        Some(_) => Measured::Within,
-        None => Measured::Nothing,
+        Some(_) => LimitCheck::WithinLimit,
+        None => LimitCheck::NotMeasured,
     }
 }
 
-fn loss(survival: &Survival, limit: Duration) -> Measured {
+fn compare_loss(survival: &Survival, limit: Duration) -> LimitCheck {
     if survival.loses_earlier_writes() {
-        return Measured::Exceeded("writes made before the event are lost".into());
+        return LimitCheck::Exceeded("writes made before the event are lost".into());
     }
-    let Some(in_flight) = &survival.details.in_flight else { return Measured::Nothing };
+    let Some(in_flight) = &survival.details.in_flight else { return LimitCheck::NotMeasured };
 
     let lost_time = Duration::from_millis(in_flight.lost_ms);
     if in_flight.lost == 0 {
-        Measured::Within
+        LimitCheck::WithinLimit
     } else if limit.is_zero() {
-        Measured::Exceeded("writes made during the event are lost".into())
+        LimitCheck::Exceeded("writes made during the event are lost".into())
     } else if lost_time > limit {
-        Measured::TooLong(format!("{lost_time:?} of writes are lost"))
+        LimitCheck::TooLong(format!("{lost_time:?} of writes are lost"))
     } else {
-        Measured::Within
+        LimitCheck::WithinLimit
     }
 }
 
 /// Returns a finding if the writes survived, but a doubt such as a race keeps that from proving
 /// anything.
-fn unproven(survival: &Survival) -> Option<Finding> {
+fn unproven_finding(survival: &Survival) -> Option<Finding> {
     let doubt = survival.doubt()?;
     let text = format!(
         "Not proven that {} keeps its writes at {}: {doubt}. {}",
-        survival.name(),
+        survival.redis_name(),
         survival.event,
         doubt.remedy()
     );
@@ -100,7 +100,7 @@ fn unproven(survival: &Survival) -> Option<Finding> {
 impl Verdict {
     /// Fails the events that exceed their limits, and reports the required events that were not
     /// tried. `limits_for` takes the name of a system (a set of manifests) and that of a Redis.
-    pub(crate) fn enforce(&mut self, limits_for: impl Fn(&str, &str) -> SurvivalLimits) {
+    pub(crate) fn enforce_limits(&mut self, limits_for: impl Fn(&str, &str) -> SurvivalLimits) {
         let mut by_redis: BTreeMap<(String, String), Vec<&mut ScenarioResult>> = BTreeMap::new();
         for scenario in &mut self.scenarios {
             if let Some(survival) = &scenario.survival {
@@ -113,7 +113,7 @@ impl Verdict {
 
         for ((system, redis), results) in by_redis {
             let mut limits = limits_for(&system, &redis);
-            limits.require.retain(|event| !is_left_to_set(&results, *event));
+            limits.require.retain(|event| !is_listed_under_other_redis(&results, *event));
 
             let (mut tried, mut untried): (Vec<_>, Vec<_>) =
                 results.into_iter().partition(|scenario| was_tried(scenario));
@@ -147,11 +147,11 @@ impl Verdict {
 
 /// Whether the report lists this event under another Redis. A failover, for example, is tested only
 /// once for a master and its replicas.
-fn is_left_to_set(results: &[&mut ScenarioResult], event: Event) -> bool {
+fn is_listed_under_other_redis(results: &[&mut ScenarioResult], event: Event) -> bool {
     results
         .iter()
         .flat_map(|result| &result.survival)
-        .any(|survival| survival.leaves_to_its_set(event))
+        .any(|survival| survival.is_listed_under_other_redis(event))
 }
 
 fn has_event(results: &[&mut ScenarioResult], event: Event) -> bool {
@@ -166,7 +166,8 @@ fn was_tried(scenario: &ScenarioResult) -> bool {
 /// Adds the finding that these required events were not tested.
 fn report_untried_events(survival: &mut Survival, events: Vec<Event>) {
     let names: Vec<&str> = events.iter().map(|event| event.name()).collect();
-    let text = format!("Required of {}, but not tested: {}.", survival.name(), names.join(", "));
+    let text =
+        format!("Required of {}, but not tested: {}.", survival.redis_name(), names.join(", "));
     let finding = survival.finding("required-event-not-tried", Severity::Untested, text);
     survival.details.findings.push(Finding { events, ..finding });
 }
@@ -176,35 +177,37 @@ impl ScenarioResult {
     fn check_limits(&mut self, limits: &SurvivalLimits) {
         if let Some(limit) = limits.max_outage {
             let setting = format!("max-outage {limit:?}");
-            self.check("outage-too-long", &setting, |survival| outage(survival, limit));
+            self.check_limit("outage-too-long", &setting, |survival| {
+                compare_outage(survival, limit)
+            });
         }
         if let Some(limit) = limits.max_loss {
             let setting = format!("max-loss {limit:?}");
-            self.check("loss-too-large", &setting, |survival| loss(survival, limit));
+            self.check_limit("loss-too-large", &setting, |survival| compare_loss(survival, limit));
         }
 
         let Some(survival) = &self.survival else { return };
         let is_required = limits.require.contains(&survival.event);
-        if is_required && survival.loses() {
-            self.check("required-event-failed", "require", |_| {
-                Measured::Exceeded("acknowledged writes do not survive".into())
+        if is_required && survival.fails_requirement() {
+            self.check_limit("required-event-failed", "require", |_| {
+                LimitCheck::Exceeded("acknowledged writes do not survive".into())
             });
         }
 
         let Some(survival) = &mut self.survival else { return };
         let needs_data = is_required || limits.max_loss.is_some() || survival.must_keep_data();
-        if needs_data && let Some(finding) = unproven(survival) {
+        if needs_data && let Some(finding) = unproven_finding(survival) {
             survival.details.findings.push(finding);
         }
     }
 
     /// Checks one limit, and updates the outcome and the findings. `finding_id` is the id of the
     /// finding if the limit is exceeded, and `limit_name` names the limit in messages.
-    fn check(
+    fn check_limit(
         &mut self,
         finding_id: &str,
         limit_name: &str,
-        measure: impl Fn(&Survival) -> Measured,
+        measure: impl Fn(&Survival) -> LimitCheck,
     ) {
         let mut findings = self.findings();
         let failed = self.outcome.standing() == Standing::Violated;
@@ -212,22 +215,22 @@ impl ScenarioResult {
         let event = survival.event;
 
         match (measure(survival), &survival.details.stalled) {
-            (Measured::Within, _) => return,
+            (LimitCheck::WithinLimit, _) => return,
             // An inconclusive measurement adds nothing to an event that has failed anyway.
-            (Measured::Nothing, _) | (Measured::TooLong(_), Some(_)) if failed => return,
-            (Measured::Nothing, _) => {
+            (LimitCheck::NotMeasured, _) | (LimitCheck::TooLong(_), Some(_)) if failed => return,
+            (LimitCheck::NotMeasured, _) => {
                 let text = format!(
                     "`{limit_name}` could not be checked: nothing was measured at {event}."
                 );
                 findings.push(survival.finding("limit-not-measured", Severity::Untested, text));
             }
-            (Measured::TooLong(description), Some(stall)) => {
+            (LimitCheck::TooLong(description), Some(stall)) => {
                 self.outcome = Outcome::Broken {
                     step: limit_name.into(),
                     message: format!("{description}, but the machine stalled: {stall}"),
                 };
             }
-            (Measured::TooLong(description) | Measured::Exceeded(description), _) => {
+            (LimitCheck::TooLong(description) | LimitCheck::Exceeded(description), _) => {
                 let text = format!("`{limit_name}` is not met at {event}: {description}.");
                 if !failed {
                     self.outcome =
@@ -265,7 +268,7 @@ mod tests {
         change(&mut survival);
         let mut verdict = Verdict::of_events([survival]);
         let second = Some(Duration::from_secs(1));
-        verdict.enforce(|_, _| SurvivalLimits {
+        verdict.enforce_limits(|_, _| SurvivalLimits {
             require: vec![Event::Failover],
             max_outage: second,
             max_loss: second,

@@ -62,7 +62,7 @@ pub(crate) enum Proof {
 
 /// One guarantee, with its reaction to every mistake that was tried on it.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Challenged {
+pub(crate) struct ChallengedGuarantee {
     pub(crate) system: String,
     pub(crate) feature: String,
     pub(crate) id: String,
@@ -79,7 +79,7 @@ pub(crate) struct Challenged {
     pub(crate) misses_lost_data: bool,
 }
 
-impl Challenged {
+impl ChallengedGuarantee {
     pub(crate) fn proof(&self) -> Proof {
         let is_violated =
             self.has_reaction(|reaction| matches!(reaction, Reaction::Violated { .. }));
@@ -152,7 +152,7 @@ pub(crate) struct Mistakes {
     /// The systems that were selected for mistakes, including those in which none was made because
     /// their baseline failed.
     pub(crate) systems: Vec<String>,
-    pub(crate) guarantees: Vec<Challenged>,
+    pub(crate) guarantees: Vec<ChallengedGuarantee>,
     pub(crate) results: Vec<MistakeResult>,
     pub(crate) scope: MutationScope,
 }
@@ -206,7 +206,7 @@ impl MutationRun {
 
 impl Mistakes {
     /// Returns the number of mistakes with a clear result: they were noticed, or they survived.
-    pub(crate) fn counted(&self) -> usize {
+    pub(crate) fn decided_count(&self) -> usize {
         self.results
             .iter()
             .filter(|result| {
@@ -330,15 +330,16 @@ mod tests {
         fates: Vec<MistakeFate>,
         scope: MutationScope,
     ) -> Mistakes {
-        let guarantees = reactions.into_iter().zip(1..).map(|(reaction, number)| Challenged {
-            system: "shop".into(),
-            feature: String::new(),
-            id: format!("A-{number}"),
-            promise: String::new(),
-            mistakes: vec![MistakeAttempt { mutant: "a", reaction }],
-            is_touched: true,
-            misses_lost_data: false,
-        });
+        let guarantees =
+            reactions.into_iter().zip(1..).map(|(reaction, number)| ChallengedGuarantee {
+                system: "shop".into(),
+                feature: String::new(),
+                id: format!("A-{number}"),
+                promise: String::new(),
+                mistakes: vec![MistakeAttempt { mutant: "a", reaction }],
+                is_touched: true,
+                misses_lost_data: false,
+            });
         let results = fates.into_iter().zip(["a", "b"]).map(|(fate, mutant)| MistakeResult {
             system: "shop".into(),
             mutant,

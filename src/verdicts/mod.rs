@@ -42,13 +42,13 @@ use crate::{
     base::assumption::Assumption, config_file::Exemption, manifest::Place, plan::spec::StepLine,
     targets::Capability,
 };
-use cause::BLOCKED;
+use cause::BLOCKED_PREFIX;
 pub use cause::Cause;
 pub(crate) use cause::{CauseKey, mask_numbered_words, step_and_message};
 pub use exit::{Ending, Exit};
 use finding::GuaranteeGap;
 pub use findings::Reported;
-pub(crate) use findings::SURVIVAL;
+pub(crate) use findings::SURVIVAL_RULE_ID;
 pub use guarantee::{Counts, Standing};
 pub(crate) use guarantee::{Guarantee, id_order, sorted_ids};
 pub use history::History;
@@ -61,9 +61,9 @@ pub(crate) use shard::ShardScope;
 use std::{path::PathBuf, time::Duration};
 
 /// The prefix of a note that contradicts a claim of the system's design document.
-pub(crate) const REFUTED: &str = "refuted as written: ";
+pub(crate) const REFUTED_PREFIX: &str = "refuted as written: ";
 /// The prefix of a note on how the example of a built-in system departs from its document.
-pub(crate) const DEPARTS: &str = "our example departs from the document: ";
+pub(crate) const DEPARTURE_PREFIX: &str = "our example departs from the document: ";
 
 /// The result of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -239,7 +239,7 @@ impl Verdict {
             matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. })
                 && scenario.gap.is_none()
         });
-        let all_faults_ran = self.events().all(|(_, event)| {
+        let all_faults_ran = self.event_results().all(|(_, event)| {
             event.fate != survival::Fate::NotTried && event.details.faults_left_out.is_none()
         });
         all_scenarios_ran && all_faults_ran

@@ -74,7 +74,7 @@ impl Qualifier {
 
     /// Returns a short description, such as `without the container stats`.
     pub(crate) fn summary(&self) -> String {
-        phrases([self]).concat()
+        short_descriptions([self]).concat()
     }
 }
 
@@ -86,13 +86,13 @@ impl ScenarioResult {
                 self.qualifiers.push(qualifier);
             }
         }
-        if self.not_asked().next().is_some() {
+        if self.not_asked_reasons().next().is_some() {
             self.gap = Some(GuaranteeGap::InPart);
         }
     }
 
     /// Returns one sentence for each member that was not asked.
-    pub(crate) fn not_asked(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn not_asked_reasons(&self) -> impl Iterator<Item = &str> {
         self.qualifiers.iter().filter_map(|qualifier| match qualifier {
             Qualifier::NotAsked { reason, .. } => Some(reason.as_str()),
             _ => None,
@@ -109,7 +109,7 @@ impl ScenarioResult {
 
     /// Returns the short descriptions of the scenario's caveats.
     pub(crate) fn qualifier_phrases(&self) -> Vec<String> {
-        phrases(&self.qualifiers)
+        short_descriptions(&self.qualifiers)
     }
 }
 
@@ -118,13 +118,13 @@ impl Guarantee<'_> {
     /// `without the container stats`. Empty if there are no caveats.
     pub(crate) fn qualifiers(&self) -> Vec<String> {
         let passed = self.scenarios.iter().filter(|scenario| scenario.outcome == Outcome::Passed);
-        phrases(passed.flat_map(|scenario| &scenario.qualifiers))
+        short_descriptions(passed.flat_map(|scenario| &scenario.qualifiers))
     }
 }
 
 /// Returns one short description for each kind of qualifier. It names the subjects of all
 /// qualifiers of that kind.
-fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<String> {
+fn short_descriptions<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<String> {
     let mut altered_parts = Vec::new();
     let mut containers = Vec::new();
     let mut members = Vec::new();
@@ -151,13 +151,14 @@ fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<Strin
     let plural = if containers.len() > 1 { "s" } else { "" };
     let phrases = [
         is_repaired.then(|| "on a repaired copy".to_owned()),
-        listed(&altered_parts).map(|altered_parts| {
+        join_names(&altered_parts).map(|altered_parts| {
             format!("in a variant with the {altered_parts} that the run {verb}")
         }),
-        listed(&containers).map(|containers| format!("without the container{plural} {containers}")),
-        listed(&settings).map(|by| format!("judged by {by} and a shortened run")),
-        listed(&other_phrases),
-        listed(&members).map(|members| format!("not asked: {members}")),
+        join_names(&containers)
+            .map(|containers| format!("without the container{plural} {containers}")),
+        join_names(&settings).map(|by| format!("judged by {by} and a shortened run")),
+        join_names(&other_phrases),
+        join_names(&members).map(|members| format!("not asked: {members}")),
     ];
     phrases.into_iter().flatten().collect()
 }
@@ -169,7 +170,7 @@ fn push_unique<'q>(names: &mut Vec<&'q str>, name: &'q str) {
 }
 
 /// Joins names as `a, b and c` or `a, b, c and 2 more`. `None` if there are none.
-fn listed(names: &[&str]) -> Option<String> {
+fn join_names(names: &[&str]) -> Option<String> {
     if names.len() > MAX_NAMES + 1 {
         return Some(format!(
             "{} and {} more",
@@ -227,7 +228,7 @@ mod tests {
             Qualifier::from_assumption(&Assumption::new(kind, VerdictEffect::Helps, what, ""))
         });
         assert_eq!(
-            phrases(&qualifiers),
+            short_descriptions(&qualifiers),
             ["in a variant with the environment and password that the run changed"]
         );
     }

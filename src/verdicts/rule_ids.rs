@@ -16,7 +16,7 @@ pub(crate) const OLD_DATA_NOT_PERSISTENT: &str = "old-data-not-persistent";
 pub(crate) const PODS_OVERLAP: &str = "pods-overlap";
 pub(crate) const REFERENCE_MISSING: &str = "reference-missing";
 pub(crate) const VOLUME_REPLACED: &str = "volume-replaced";
-pub(crate) const WAY_CLOSED: &str = "way-closed";
+pub(crate) const ROUTE_CLOSED: &str = "way-closed";
 pub(crate) const WORKER_NOT_TESTED: &str = "worker-not-tested";
 pub(crate) const WORKLOAD_NOT_RESTARTED: &str = "workload-not-restarted";
 

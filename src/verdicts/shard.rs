@@ -15,18 +15,20 @@ pub(crate) struct ShardScope {
     /// Whether this shard got no test, because there are more shards than tests.
     pub(crate) is_empty: bool,
     /// The events that other shards try, each with its system and the name of its Redis.
-    pub(crate) elsewhere: BTreeSet<(String, String, Event)>,
+    pub(crate) events_of_other_shards: BTreeSet<(String, String, Event)>,
 }
 
 impl ShardScope {
     /// Whether another shard tries the event on this Redis.
     pub(super) fn leaves_out(&self, system: &str, redis: &str, event: Event) -> bool {
-        self.elsewhere.contains(&(system.to_owned(), redis.to_owned(), event))
+        self.events_of_other_shards.contains(&(system.to_owned(), redis.to_owned(), event))
     }
 
     /// Whether another shard tries the event on any Redis.
     pub(super) fn leaves_out_any(&self, event: Event) -> bool {
-        self.elsewhere.iter().any(|(_system, _redis, other_event)| *other_event == event)
+        self.events_of_other_shards
+            .iter()
+            .any(|(_system, _redis, other_event)| *other_event == event)
     }
 }
 
@@ -66,9 +68,10 @@ mod tests {
             .map(|redis| (verdict.scenarios[0].system.clone(), redis, Event::Rollout))
             .into_iter()
             .collect();
-        verdict.shard = Some(ShardScope { elsewhere, ..ShardScope::default() });
+        verdict.shard =
+            Some(ShardScope { events_of_other_shards: elsewhere, ..ShardScope::default() });
         assert_eq!(verdict.exit_with_required(false, &[Event::Rollout]).exit, exit, "by the flag");
-        verdict.enforce(|_, _| SurvivalLimits {
+        verdict.enforce_limits(|_, _| SurvivalLimits {
             require: vec![Event::Rollout],
             ..SurvivalLimits::default()
         });
@@ -86,7 +89,11 @@ mod tests {
     ) {
         let elsewhere = [("shop".to_owned(), "redis".to_owned(), Event::Rollout)].into();
         let verdict = Verdict {
-            shard: Some(ShardScope { is_empty, elsewhere, ..ShardScope::default() }),
+            shard: Some(ShardScope {
+                is_empty,
+                events_of_other_shards: elsewhere,
+                ..ShardScope::default()
+            }),
             ..Verdict::default()
         };
         assert_eq!(verdict.exit_with_required(false, &[required]).exit, exit);

@@ -8,7 +8,7 @@
 //! functions `Self::serialize` and `Self::deserialize`, which the trait methods here call.
 
 use super::{
-    BLOCKED, Outcome, ScenarioResult,
+    BLOCKED_PREFIX, Outcome, ScenarioResult,
     finding::{Finding, GuaranteeGap},
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -18,9 +18,9 @@ impl ScenarioResult {
     pub(crate) fn into_stored(mut self) -> Self {
         if let Some(gap) = self.gap.take() {
             let text = if gap == GuaranteeGap::InPart {
-                Vec::from_iter(self.not_asked()).join("; ")
+                Vec::from_iter(self.not_asked_reasons()).join("; ")
             } else {
-                self.first_line().to_owned()
+                self.first_line_of_reason().to_owned()
             };
             let finding =
                 Finding::not_tested(self.guarantee.clone(), text, self.manifests.first().cloned());
@@ -60,7 +60,7 @@ pub(super) fn scenarios<'de, D: Deserializer<'de>>(
     let mut scenarios = Vec::<ScenarioResult>::deserialize(deserializer)?;
     for scenario in &mut scenarios {
         if let Outcome::Failed { message, .. } = &scenario.outcome
-            && message.starts_with(BLOCKED)
+            && message.starts_with(BLOCKED_PREFIX)
         {
             scenario.gap = Some(GuaranteeGap::Blocked);
         }

@@ -173,12 +173,12 @@ impl super::ScenarioResult {
 
 impl Survival {
     /// Returns the name of the Redis for messages.
-    pub(crate) fn name(&self) -> &str {
+    pub(crate) fn redis_name(&self) -> &str {
         if self.redis.is_empty() { "Redis" } else { &self.redis }
     }
 
     /// Whether the report lists this event under another Redis. See [`Details::failover_under`].
-    pub(crate) fn leaves_to_its_set(&self, event: Event) -> bool {
+    pub(crate) fn is_listed_under_other_redis(&self, event: Event) -> bool {
         self.details.failover_under.is_some() && event.spec().needs.has_several_pods()
     }
 
@@ -199,21 +199,21 @@ impl Survival {
     /// Whether writes made before the event are lost. For an event that runs only on request,
     /// `lost` also counts the writes made during the event.
     pub(crate) fn loses_earlier_writes(&self) -> bool {
-        let lost_only_in_flight = self.event.is_on_request()
+        let lost_only_in_flight = self.event.is_opt_in()
             && self.lost_in_flight().is_some_and(|writes| writes.lost == self.lost);
         self.fate == Fate::Loses && !lost_only_in_flight
     }
 
     /// Whether the result fails `--require`: earlier writes are gone, or more writes in flight than
     /// the settings of Redis allow.
-    pub(crate) fn loses(&self) -> bool {
+    pub(crate) fn fails_requirement(&self) -> bool {
         self.fate >= Fate::Loses
             || self.lost_in_flight().is_some_and(|writes| writes.allowed_by.is_none())
     }
 
     /// Returns why the result does not prove that writes survive, although they did in this run.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
-        let kept_writes = self.fate <= Fate::Waits && !self.loses();
+        let kept_writes = self.fate <= Fate::Waits && !self.fails_requirement();
         if kept_writes { self.details.doubt } else { None }
     }
 
@@ -296,7 +296,7 @@ pub struct Outcome<'v> {
 impl Outcome<'_> {
     /// Returns the indices of the findings of this result, without the warnings that have nothing
     /// to do with the event. `reported` holds all findings of the run.
-    pub(crate) fn explained_by(&self, reported: &[Reported]) -> Vec<usize> {
+    pub(crate) fn relevant_finding_indices(&self, reported: &[Reported]) -> Vec<usize> {
         let indices = self.findings.iter().copied();
         indices.filter(|&index| self.is_relevant(&reported[index].finding)).collect()
     }
@@ -306,7 +306,7 @@ impl Outcome<'_> {
             return true;
         }
         if finding.events.is_empty() {
-            return finding.severity > Severity::Warning || self.worst.loses();
+            return finding.severity > Severity::Warning || self.worst.fails_requirement();
         }
         finding.events.contains(&self.worst.event)
     }
@@ -316,7 +316,7 @@ impl Outcome<'_> {
     fn proven_fate(&self) -> Fate {
         if self.standing == Standing::Broken {
             Fate::NotTried
-        } else if self.worst.loses() {
+        } else if self.worst.fails_requirement() {
             Fate::Loses
         } else if self.worst.doubt().is_some() {
             Fate::NotTried
@@ -328,12 +328,16 @@ impl Outcome<'_> {
 
 impl Verdict {
     /// Returns the scenarios that test the data at an event, each with its result.
-    pub(crate) fn events(&self) -> impl Iterator<Item = (&ScenarioResult, &Survival)> + Clone {
-        self.rows().filter(|(_, survival)| !survival.details.only_workers)
+    pub(crate) fn event_results(
+        &self,
+    ) -> impl Iterator<Item = (&ScenarioResult, &Survival)> + Clone {
+        self.event_and_worker_results().filter(|(_, survival)| !survival.details.only_workers)
     }
 
-    /// Like [`Self::events`], but includes the scenarios that test only workers.
-    pub(crate) fn rows(&self) -> impl Iterator<Item = (&ScenarioResult, &Survival)> + Clone {
+    /// Like [`Self::event_results`], but includes the scenarios that test only workers.
+    pub(crate) fn event_and_worker_results(
+        &self,
+    ) -> impl Iterator<Item = (&ScenarioResult, &Survival)> + Clone {
         self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.survival.as_deref()?)))
     }
 
@@ -380,7 +384,7 @@ impl Verdict {
     /// Returns the worst fate of each of these events, with the name of the Redis that has it. An
     /// event without a result, or with a doubt, counts as not tried. Results that belong to another
     /// shard (another part of a split run) are left out.
-    pub(super) fn required(&self, events: &[Event]) -> Vec<(Event, Fate, String)> {
+    pub(super) fn fates_of_required_events(&self, events: &[Event]) -> Vec<(Event, Fate, String)> {
         let groups = self.survivals();
         let mut worst_fates = Vec::new();
         for &event in events {
@@ -391,8 +395,10 @@ impl Verdict {
             for group in &groups {
                 let is_in_other_shard =
                     shard.is_some_and(|shard| shard.leaves_out(group.system, group.redis, event));
-                let is_under_other_redis =
-                    group.results.values().any(|result| result.worst.leaves_to_its_set(event));
+                let is_under_other_redis = group
+                    .results
+                    .values()
+                    .any(|result| result.worst.is_listed_under_other_redis(event));
                 if !is_in_other_shard && !is_under_other_redis {
                     let fate =
                         group.results.get(&event).map_or(Fate::NotTried, Outcome::proven_fate);
@@ -446,7 +452,7 @@ struct OutcomeRank {
 impl OutcomeRank {
     fn new(survival: &Survival, standing: Standing) -> Self {
         Self {
-            loses: survival.loses(),
+            loses: survival.fails_requirement(),
             fate: survival.fate,
             standing,
             stays_down: survival.stays_down(),

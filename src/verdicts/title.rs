@@ -13,22 +13,23 @@ use super::{
     step_and_message,
 };
 
-const LONGEST_TITLE: usize = 100;
+const MAX_TITLE_CHARS: usize = 100;
 /// A text in quotes that has more characters than this is taken for a reply or a line of a log.
-const LONGEST_QUOTE: usize = 40;
-const FEWEST_WORDS: usize = 3;
-const FILE_TYPES: [&str; 9] = ["conf", "env", "feature", "json", "md", "sh", "tpl", "yaml", "yml"];
+const MAX_QUOTE_CHARS: usize = 40;
+const MIN_TITLE_WORDS: usize = 3;
+const FILE_EXTENSIONS: [&str; 9] =
+    ["conf", "env", "feature", "json", "md", "sh", "tpl", "yaml", "yml"];
 
 /// A sentence may begin with a name, such as `redis-0` or `maxmemory`, which must keep its case.
 /// These words are never names, so they can be capitalized.
-const OPENERS: &str = "a acknowledged after all an another at both clients container database \
+const CAPITALIZABLE_WORDS: &str = "a acknowledged after all an another at both clients container database \
                        each every interrupted it its no none not nothing one only pod pods port \
                        some the there these this three timed two up waited when with without \
                        writes";
 
 impl Finding {
     /// Whether a rule made the finding, as opposed to the failed step of a guarantee.
-    pub(crate) fn is_of_rule(&self) -> bool {
+    pub(crate) fn is_from_rule(&self) -> bool {
         self.title.is_some() && self.has_id_of_words()
     }
 
@@ -45,7 +46,7 @@ impl Finding {
         }
         if !self.has_id_of_words() {
             let step = "";
-            return not_met(step, &self.subject, &self.id);
+            return not_met_title(step, &self.subject, &self.id);
         }
         if self.id == "not-tested" {
             let title = format!("{} was not tested", self.subject);
@@ -59,7 +60,7 @@ impl Finding {
             (Severity::Error, Some(GuaranteeGap::Blocked)) => {
                 "A fault keeps guarantees from being tested".into()
             }
-            _ if self.id == super::SURVIVAL => "Redis does not survive an event".into(),
+            _ if self.id == super::SURVIVAL_RULE_ID => "Redis does not survive an event".into(),
             // `section-not-found` becomes `Section not found`.
             _ => self.id[..1].to_uppercase() + &self.id[1..].replace('-', " "),
         }
@@ -69,16 +70,18 @@ impl Finding {
 impl ScenarioResult {
     /// Returns a title that says why the scenario did not pass.
     pub(crate) fn title(&self) -> String {
-        if let Some(cause) = self.causes().next() {
+        if let Some(cause) = self.rule_errors().next() {
             return cause.title();
         }
-        if let Some(title) = first_title([self.stated_title.as_deref(), Some(self.first_line())]) {
+        if let Some(title) =
+            first_title([self.stated_title.as_deref(), Some(self.first_line_of_reason())])
+        {
             return title;
         }
 
         let (step, _) = step_and_message(&self.outcome);
         let (title, fallback) = match self.outcome {
-            Outcome::Failed { .. } => return not_met(step, &self.promise, &self.guarantee),
+            Outcome::Failed { .. } => return not_met_title(step, &self.promise, &self.guarantee),
             // A passed scenario needs a title only if it passed without a crashing container.
             Outcome::Passed => return "A container does not start".into(),
             Outcome::Broken { .. } => (
@@ -96,7 +99,7 @@ impl ScenarioResult {
 
 /// Returns the fallback title for a violation. It names the step if that fits into a title, or else
 /// the `promise` (the guarantee as a sentence), or else the id of the guarantee.
-pub(crate) fn not_met(step: &str, promise: &str, guarantee: &str) -> String {
+pub(crate) fn not_met_title(step: &str, promise: &str, guarantee: &str) -> String {
     for expected in [without_keyword(step), promise] {
         let title = format!("Not met: {expected}");
         if !expected.is_empty() && is_title(&title) {
@@ -120,8 +123,8 @@ fn first_title(texts: [Option<&str>; 2]) -> Option<String> {
 
 /// Whether the text can stand as a title.
 pub(crate) fn is_title(text: &str) -> bool {
-    let fits =
-        text.chars().count() <= LONGEST_TITLE && text.split_whitespace().count() >= FEWEST_WORDS;
+    let fits = text.chars().count() <= MAX_TITLE_CHARS
+        && text.split_whitespace().count() >= MIN_TITLE_WORDS;
     let has_whole_quotes =
         ['"', '`'].into_iter().all(|quote| text.matches(quote).count().is_multiple_of(2));
     let is_prose = !has_log(text) && !text.split_whitespace().any(is_path);
@@ -132,7 +135,7 @@ pub(crate) fn is_title(text: &str) -> bool {
 fn has_log(text: &str) -> bool {
     // Every second part is between quotes.
     let has_long_quote =
-        text.split('"').skip(1).step_by(2).any(|quote| quote.chars().count() > LONGEST_QUOTE);
+        text.split('"').skip(1).step_by(2).any(|quote| quote.chars().count() > MAX_QUOTE_CHARS);
     has_long_quote
         || text.contains("***")
         || text.contains(|letter: char| letter.is_control() || matches!(letter, '{' | '…'))
@@ -147,14 +150,14 @@ fn is_path(word: &str) -> bool {
     let word = word.trim_matches(['"', '`', '(', ')', ',']).trim_end_matches('.');
     let name = word.split(':').next().unwrap_or_default();
     let is_file =
-        name.rsplit_once('.').is_some_and(|(_, extension)| FILE_TYPES.contains(&extension));
+        name.rsplit_once('.').is_some_and(|(_, extension)| FILE_EXTENSIONS.contains(&extension));
     is_file || word.starts_with(['/', '.']) || word.matches('/').count() > 1
 }
 
 /// Returns the text with a capital first letter, unless it may begin with a name.
 pub(crate) fn capitalized(text: &str) -> String {
     let first_word = text.split(' ').next().unwrap_or_default();
-    if OPENERS.split_whitespace().any(|opener| opener == first_word) {
+    if CAPITALIZABLE_WORDS.split_whitespace().any(|opener| opener == first_word) {
         text[..1].to_uppercase() + &text[1..]
     } else {
         text.to_owned()
@@ -235,7 +238,7 @@ mod tests {
             title: Some("No budget is set".into()),
             ..Finding::warning(id, String::new(), String::new(), None)
         };
-        assert_eq!(["no-budget", "HA-11"].map(|id| titled(id).is_of_rule()), [true, false]);
+        assert_eq!(["no-budget", "HA-11"].map(|id| titled(id).is_from_rule()), [true, false]);
     }
 
     proptest::proptest! {
@@ -244,7 +247,7 @@ mod tests {
         #[test]
         fn no_text_gives_a_long_title_or_one_with_a_path(text in "(the |é|word |: |; expected |\"|\n| /data | a\\.yaml:3 ){0,60}") {
             let title = ScenarioResult { stated_title: Some(text.clone()), ..failed(&text, &text) }.title();
-            assert!((1..=LONGEST_TITLE).contains(&title.chars().count()), "{title}");
+            assert!((1..=MAX_TITLE_CHARS).contains(&title.chars().count()), "{title}");
             assert!(!title.contains(['/', '\n']) && !title.contains("yaml"), "{title}");
         }
     }

@@ -16,7 +16,8 @@ impl Verdict {
     pub(crate) fn add_untested(&mut self, system: &str, untested: &[Untested]) {
         // One existing row of each event serves as the template for the new rows.
         let mut templates = BTreeMap::new();
-        for (scenario, survival) in self.events().filter(|(scenario, _)| scenario.system == system)
+        for (scenario, survival) in
+            self.event_results().filter(|(scenario, _)| scenario.system == system)
         {
             templates.insert(survival.event, (scenario.clone(), survival.clone()));
         }

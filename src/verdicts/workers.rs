@@ -73,9 +73,9 @@ impl Verdict {
 
     fn tested_workers(&self) -> Vec<TestedWorker> {
         let mut tested = Vec::new();
-        for (scenario, survival) in self.rows() {
+        for (scenario, survival) in self.event_and_worker_results() {
             for result in &survival.details.workers {
-                let was_tested = result.listens.verdict().is_some();
+                let was_tested = result.listens.is_listening_again().is_some();
                 if was_tested {
                     tested.push(TestedWorker {
                         system: scenario.system.clone(),

@@ -9,7 +9,7 @@ use super::{
 use crate::base::remedy;
 
 /// The environment variable that names the image of kind's nodes.
-pub(crate) const NODE_IMAGE: &str = "REDIS_CONFORMANCE_NODE_IMAGE";
+pub(crate) const NODE_IMAGE_VARIABLE: &str = "REDIS_CONFORMANCE_NODE_IMAGE";
 
 /// The number of nodes in `ci/k3d.yaml`. `ci/kind.yaml` has one less.
 pub(crate) const NODES: u64 = 7;
@@ -161,7 +161,7 @@ fn br_netfilter(host: &dyn Host) -> HostCheckStatus {
 /// Whether kind's nodes run Kubernetes 1.35 or later, whose kubelet refuses cgroup v1. That is
 /// kind's default since 0.31. Returns `None` if the version is unknown.
 fn nodes_need_cgroup_v2(host: &dyn Host) -> Option<bool> {
-    if let Some(image) = host.variable(NODE_IMAGE) {
+    if let Some(image) = host.variable(NODE_IMAGE_VARIABLE) {
         let (_, tag) = image.rsplit_once(":v")?;
         let (kubernetes, _) = ProgramVersion::find(tag)?;
         return Some(kubernetes >= ProgramVersion(1, 35));
@@ -184,7 +184,7 @@ fn cgroup_v2(host: &dyn Host) -> HostCheckStatus {
         Some(true) => HostCheckStatus::fails(
             "Docker uses cgroup v1, on which Kubernetes 1.35 and later do not start",
             format!(
-                "run `export {NODE_IMAGE}=kindest/node:v1.34.3`, or boot with \
+                "run `export {NODE_IMAGE_VARIABLE}=kindest/node:v1.34.3`, or boot with \
                  `systemd.unified_cgroup_hierarchy=1`"
             ),
         ),
@@ -240,7 +240,7 @@ mod tests {
         let mut host = RecordedHost::load("hosted-runner")
             .with_command(command, "CgroupVersion=1")
             .with_command("kind version", kind);
-        host.variables.extend(image.map(|image| (NODE_IMAGE.into(), image.into())));
+        host.variables.extend(image.map(|image| (NODE_IMAGE_VARIABLE.into(), image.into())));
         assert_eq!(super::super::require(&host, &[&CGROUP_V2]).is_ok(), goes_on);
     }
 

@@ -14,7 +14,7 @@ pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], HostCheckFailure>
         ["/etc/subuid", "/etc/subgid"].map(|file| host.read(file).unwrap_or_default());
     let has_tools = TOOLS.iter().all(|tool| host.find(tool).is_some());
 
-    match range(&subuid_file, &user, uid).zip(range(&subgid_file, &user, uid)) {
+    match range_of_user(&subuid_file, &user, uid).zip(range_of_user(&subgid_file, &user, uid)) {
         Some(ranges) if has_tools => Ok(ranges.into()),
         Some(_) => Err(HostCheckFailure {
             reason: "newuidmap is not installed".into(),
@@ -22,8 +22,8 @@ pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], HostCheckFailure>
         }),
         None => {
             let install = if has_tools { "" } else { "sudo apt-get install uidmap && " };
-            let uids = unused(&subuid_file);
-            let gids = unused(&subgid_file);
+            let uids = suggest_unused_range(&subuid_file);
+            let gids = suggest_unused_range(&subgid_file);
             let remedy = format!(
                 "run `{install}sudo usermod --add-subuids {uids} --add-subgids {gids} {user}`"
             );
@@ -41,7 +41,7 @@ fn entries(text: &str) -> impl Iterator<Item = (&str, u32, u32)> {
 }
 
 /// The first range of at least 65,534 ids that the file gives to the user.
-fn range(text: &str, user: &str, uid: u32) -> Option<(u32, u32)> {
+fn range_of_user(text: &str, user: &str, uid: u32) -> Option<(u32, u32)> {
     for (owner, start, count) in entries(text) {
         let is_own = owner == user || owner.parse() == Ok(uid);
         if is_own && count >= 65_534 {
@@ -52,7 +52,7 @@ fn range(text: &str, user: &str, uid: u32) -> Option<(u32, u32)> {
 }
 
 /// Suggests a range that overlaps no other user's, as `FIRST-LAST` for `usermod`.
-fn unused(text: &str) -> String {
+fn suggest_unused_range(text: &str) -> String {
     let start = entries(text)
         .map(|(_, start, count)| u64::from(start) + u64::from(count))
         .fold(100_000, u64::max);
@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn the_suggested_range_belongs_to_no_other_user() {
-        assert_eq!(unused(""), "100000-165535");
-        assert_eq!(unused("bob:165536:65536\nann:100000:65536\n"), "231072-296607");
+        assert_eq!(suggest_unused_range(""), "100000-165535");
+        assert_eq!(suggest_unused_range("bob:165536:65536\nann:100000:65536\n"), "231072-296607");
     }
 
     #[rstest]
@@ -80,6 +80,6 @@ mod tests {
         #[case] text: &str,
         #[case] expected: Option<(u32, u32)>,
     ) {
-        assert_eq!(range(text, "ann", 1000), expected);
+        assert_eq!(range_of_user(text, "ann", 1000), expected);
     }
 }

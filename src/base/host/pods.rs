@@ -12,7 +12,7 @@ const UNPRIVILEGED_CLONE: &str = "kernel.unprivileged_userns_clone";
 pub(super) const MAX_NAMESPACES: &str = "user.max_user_namespaces";
 
 /// The note that a report shows once if containers with a memory limit ran without a cgroup.
-pub(crate) const POLLED_LIMITS: &str = "Memory limits were only polled, which misses short peaks: \
+pub(crate) const POLLED_LIMITS_NOTE: &str = "Memory limits were only polled, which misses short peaks: \
                                         this run has no cgroup. `redis-conformance doctor` shows \
                                         the fix.";
 

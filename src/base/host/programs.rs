@@ -8,7 +8,7 @@ use crate::base::remedy;
 const OLDEST_KUSTOMIZE: ProgramVersion = ProgramVersion(4, 5);
 /// The first version of Helm that has all the flags that charts are rendered with.
 const OLDEST_HELM: ProgramVersion = ProgramVersion(3, 13);
-const HELM_VERSION: [&str; 2] = ["version", "--short"];
+const HELM_VERSION_ARGUMENTS: [&str; 2] = ["version", "--short"];
 
 pub(crate) const KUSTOMIZE: HostCheck = HostCheck {
     name: "kubectl",
@@ -76,13 +76,13 @@ fn helm(host: &dyn Host) -> HostCheckStatus {
     if let Some(failure) = old_helm(host) {
         return HostCheckStatus::Fails(failure);
     }
-    installed(host, "helm", &HELM_VERSION, &host.os().install("helm", remedy::HELM))
+    installed(host, "helm", &HELM_VERSION_ARGUMENTS, &host.os().install("helm", remedy::HELM))
 }
 
 /// Returns a failure if Helm is too old. Many charts still render with an old Helm, so a run checks
 /// this only after Helm has failed.
 pub(crate) fn old_helm(host: &dyn Host) -> Option<HostCheckFailure> {
-    let output = host.run("helm", &HELM_VERSION).ok()?;
+    let output = host.run("helm", &HELM_VERSION_ARGUMENTS).ok()?;
     let (_, version) =
         ProgramVersion::find(&output).filter(|(version, _)| *version < OLDEST_HELM)?;
     Some(HostCheckFailure {

@@ -32,7 +32,7 @@ pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
 
 impl Host for ThisHost {
     fn os(&self) -> Os {
-        Os::THIS
+        Os::CURRENT
     }
 
     fn user(&self) -> (u32, String) {

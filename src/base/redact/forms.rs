@@ -1,7 +1,7 @@
 //! Searches a text for known secrets, so that the redactor can replace them. A "form" is one way in
 //! which a secret can appear: plain, or encoded such as in base64.
 
-use super::{LONG, compiled, literal};
+use super::{LONG_SECRET_LENGTH, compiled, literal};
 use regex::bytes::Regex;
 use std::{cmp::Reverse, collections::BTreeSet, sync::OnceLock};
 
@@ -24,7 +24,7 @@ pub(super) struct SecretForms {
     /// The first bytes of each form, each packed into a number, sorted.
     starts: Vec<u64>,
     /// The number of bytes in each of those starts.
-    width: usize,
+    start_length: usize,
     pattern: OnceLock<Regex>,
 }
 
@@ -38,7 +38,7 @@ impl SecretForms {
         let mut starts: Vec<u64> = starts.iter().map(|start| packed(&start[..width])).collect();
         starts.sort_unstable();
         starts.dedup();
-        Self { anywhere, words, starts, width, pattern: OnceLock::new() }
+        Self { anywhere, words, starts, start_length: width, pattern: OnceLock::new() }
     }
 
     /// Returns the pattern to search this text with, or `None` if the text has no secret.
@@ -58,7 +58,8 @@ impl SecretForms {
     }
 
     fn has_start_of_secret(&self, text: &[u8]) -> bool {
-        text.windows(self.width).any(|bytes| self.starts.binary_search(&packed(bytes)).is_ok())
+        text.windows(self.start_length)
+            .any(|bytes| self.starts.binary_search(&packed(bytes)).is_ok())
     }
 
     fn pattern(&self) -> &Regex {
@@ -68,7 +69,7 @@ impl SecretForms {
     fn compile(&self) -> Regex {
         let mut alternatives: Vec<(usize, String)> = Vec::new();
         for form in &self.anywhere {
-            alternatives.push((form.len(), however_quoted(form)));
+            alternatives.push((form.len(), pattern_for_any_quoting(form)));
         }
         for word in &self.words {
             let pattern = format!(r"\b{{start-half}}{}\b{{end-half}}", literal(word));
@@ -94,8 +95,8 @@ fn runs(secret: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Returns a pattern that matches a secret however it is quoted: `it''s`, `ca$$h`, `"two" "words"`.
 /// Each run of [`QUOTING`] characters inside the secret matches any other such run.
-fn however_quoted(secret: &[u8]) -> String {
-    if secret.len() > LONG {
+fn pattern_for_any_quoting(secret: &[u8]) -> String {
+    if secret.len() > LONG_SECRET_LENGTH {
         return literal(secret);
     }
     let runs: Vec<&[u8]> = runs(secret).collect();

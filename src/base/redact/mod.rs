@@ -38,9 +38,9 @@ pub(crate) use value::{is_switch, looks_random};
 pub const REDACTED: &str = "[redacted]";
 /// Secrets shorter than this are found only as whole words. Otherwise every text would be full of
 /// redactions.
-const SHORT: usize = 6;
+const SHORT_SECRET_LENGTH: usize = 6;
 /// Secrets longer than this are files or keys, which no command line quotes.
-const LONG: usize = 256;
+const LONG_SECRET_LENGTH: usize = 256;
 
 /// Collects the secrets of a run and removes them from output. Clones share the secrets.
 #[derive(Clone, Debug, Default)]
@@ -133,7 +133,7 @@ impl Redactor {
 
     /// Redacts lines of a source file. The text itself is searched too, because comments and
     /// overridden defaults hold passwords that no object has.
-    pub(crate) fn source(&self, text: &str) -> String {
+    pub(crate) fn redact_source(&self, text: &str) -> String {
         let text_redactor = Self::from_objects([&text.into()]);
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
         let in_text = &mut *text_redactor.known.write().unwrap_or_else(PoisonError::into_inner);
@@ -142,7 +142,7 @@ impl Redactor {
         // pattern must be compiled.
         in_text
             .secrets
-            .retain(|secret| !known.secrets.contains(secret) || known.ordinary.has(secret));
+            .retain(|secret| !known.secrets.contains(secret) || known.ordinary.is_ordinary(secret));
         in_text.pieces.retain(|piece| !known.pieces.contains(piece));
         in_text.ordinary.learn_from(&known.ordinary, in_text.secrets.union(&in_text.pieces));
 
@@ -154,7 +154,7 @@ impl Redactor {
 
     /// Whether a text is a secret or contains one. An ordinary word counts too.
     pub(crate) fn contains_secret(&self, text: &str) -> bool {
-        self.is_known_secret(text) || self.source(text) != text
+        self.is_known_secret(text) || self.redact_source(text) != text
     }
 
     fn is_known_secret(&self, text: &str) -> bool {
@@ -229,7 +229,7 @@ impl KnownSecrets {
         let mut search = PasswordSearch::default();
         for object in objects {
             self.ordinary.learn(object);
-            search.value("", object);
+            search.search_value("", object);
         }
 
         let mut secrets: Vec<Vec<u8>> =
@@ -264,7 +264,7 @@ impl KnownSecrets {
             while let Some(secret) = pattern.find_at(bytes, from) {
                 spans.push(secret.range());
                 // Go on inside the match, because another secret may begin there.
-                from = secret.end().saturating_sub(LONG).max(secret.start() + 1);
+                from = secret.end().saturating_sub(LONG_SECRET_LENGTH).max(secret.start() + 1);
             }
         }
 
@@ -355,12 +355,12 @@ fn byte_expression(text: &str, is_unicode: bool) -> Regex {
 fn patterns(known: &KnownSecrets) -> Patterns {
     let mut forms: BTreeSet<Vec<u8>> = BTreeSet::new();
     let mut words: BTreeSet<Vec<u8>> =
-        known.pieces.iter().filter(|piece| !known.ordinary.has(piece)).cloned().collect();
+        known.pieces.iter().filter(|piece| !known.ordinary.is_ordinary(piece)).cloned().collect();
     let (ordinary, secrets): (Vec<_>, Vec<_>) =
-        known.secrets.iter().partition(|secret| known.ordinary.has(secret));
+        known.secrets.iter().partition(|secret| known.ordinary.is_ordinary(secret));
 
     for secret in secrets {
-        if secret.len() < SHORT {
+        if secret.len() < SHORT_SECRET_LENGTH {
             words.insert(secret.clone());
             words.insert(alphabets::STANDARD.encode(secret).into_bytes());
         } else {
@@ -374,7 +374,7 @@ fn patterns(known: &KnownSecrets) -> Patterns {
     let ordinary = if alternatives.is_empty() {
         None
     } else {
-        Some(compiled(&known.ordinary.as_passwords(&alternatives)))
+        Some(compiled(&known.ordinary.pattern_as_passwords(&alternatives)))
     };
     Patterns { secrets: SecretForms::new(forms, words), ordinary }
 }
@@ -439,7 +439,7 @@ fn base64_encodings(secret: &[u8]) -> Vec<Vec<u8>> {
             // A base64 character holds 6 bits.
             let whole_characters = shifted.len() * 8 / 6;
             let inner = &encoded[mixed_characters..whole_characters];
-            if inner.len() >= SHORT {
+            if inner.len() >= SHORT_SECRET_LENGTH {
                 forms.push(inner.as_bytes().to_vec());
             }
         }

@@ -16,7 +16,7 @@ pub(crate) enum SecretKind {
 }
 
 /// All kinds of secret.
-pub(crate) const ANY: &[SecretKind] = &[Password, Auth, Secret, Token, Key];
+pub(crate) const ALL_SECRET_KINDS: &[SecretKind] = &[Password, Auth, Secret, Token, Key];
 /// The kinds that a client logs in with.
 pub(crate) const CREDENTIALS: &[SecretKind] = &[Password, Auth, Secret, Token];
 
@@ -81,17 +81,18 @@ pub(super) enum Confidence {
 pub(super) const STEMS: [&str; 10] =
     ["pass", "pw", "psw", "auth", "cred", "secret", "token", "key", "salt", "cookie"];
 /// Endings of names that describe a password and do not hold one: `PASSWORD_FILE`.
-const DESCRIPTIONS: &str = "addr address algorithm audience command conf dir domain enabled \
+const DESCRIPTIVE_SUFFIXES: &str = "addr address algorithm audience command conf dir domain enabled \
                             encoder encryption endpoint env expiry field file files header host \
                             id issuer length method mode name names namespace path policy port \
                             prefix provider ref required seconds server service sh timeout ttl \
                             type uri url user username var version";
 /// First words of names that only configure a secret and do not hold one: `existingSecret`,
 /// `ALLOW_EMPTY_PASSWORD`.
-const SWITCHES: &str =
+const SWITCH_PREFIXES: &str =
     "allow automount disable enable existing fastcgi has no skip topology use uwsgi";
 /// Words that make a following `key` a credential, as in `API_KEY`.
-const KEYS: &str = "access account api app auth encryption license private secret signing";
+const KEY_QUALIFIERS: &str =
+    "access account api app auth encryption license private secret signing";
 
 /// Whether a word is in a list that is separated by spaces.
 pub(super) fn is_listed(list: &str, word: &str) -> bool {
@@ -130,7 +131,7 @@ fn word_mentions(word: &str, kinds: &[SecretKind]) -> bool {
 }
 
 /// Whether the value of a variable or option is a secret of these kinds.
-pub(crate) fn holds(name: &str, kinds: &[SecretKind]) -> bool {
+pub(crate) fn names_secret_of_kind(name: &str, kinds: &[SecretKind]) -> bool {
     match confidence(name) {
         Confidence::None => false,
         Confidence::Weak => kinds.iter().any(|kind| *kind != Auth && mentions(name, &[*kind])),
@@ -140,7 +141,7 @@ pub(crate) fn holds(name: &str, kinds: &[SecretKind]) -> bool {
 
 /// Whether any text below a field of Helm values may be a secret. `parent_may_hold` is the answer
 /// for the field above.
-pub(crate) fn may_hold(field: &str, parent_may_hold: bool) -> bool {
+pub(crate) fn may_hold_secret(field: &str, parent_may_hold: bool) -> bool {
     let field_in_lower_case = field.to_ascii_lowercase();
     // `existingSecret` and `secretName` only name a Secret, and `auth` groups all settings of a
     // login.
@@ -149,22 +150,22 @@ pub(crate) fn may_hold(field: &str, parent_may_hold: bool) -> bool {
     if is_reference {
         return false;
     }
-    parent_may_hold || (field != "auth" && mentions(field, ANY))
+    parent_may_hold || (field != "auth" && mentions(field, ALL_SECRET_KINDS))
 }
 
 /// Whether a field only resembles the name of a secret, which is enough to hide its value:
 /// `passhash`, `existingPassword`.
-pub(crate) fn resembles(field: &str) -> bool {
+pub(crate) fn resembles_secret_name(field: &str) -> bool {
     let lower = field.to_ascii_lowercase();
-    let is_reference =
-        describes(field) || (lower.starts_with("existing") && !mentions(field, &[Password]));
+    let is_reference = has_descriptive_suffix(field)
+        || (lower.starts_with("existing") && !mentions(field, &[Password]));
     !is_reference && !is_listed(LOOKALIKES, &lower) && STEMS.iter().any(|stem| lower.contains(stem))
 }
 
 /// Whether the last word of a name shows that its value is not itself a secret, as in
 /// `clusterName`.
-pub(crate) fn describes(name: &str) -> bool {
-    words(name).last().is_some_and(|last| is_listed(DESCRIPTIONS, last))
+pub(crate) fn has_descriptive_suffix(name: &str) -> bool {
+    words(name).last().is_some_and(|last| is_listed(DESCRIPTIVE_SUFFIXES, last))
 }
 
 /// Returns how strongly the name of a variable, field or option suggests a password.
@@ -187,11 +188,11 @@ pub(super) fn confidence(name: &str) -> Confidence {
     let (Some(first), Some(last)) = (words.first(), words.last()) else { return Confidence::None };
 
     let has_secret_word = words.iter().any(|word| kind(word).is_some());
-    if !has_secret_word || is_listed("key proxy_pass", name) || is_listed(SWITCHES, first) {
+    if !has_secret_word || is_listed("key proxy_pass", name) || is_listed(SWITCH_PREFIXES, first) {
         return Confidence::None;
     }
 
-    if is_listed(DESCRIPTIONS, last) {
+    if is_listed(DESCRIPTIVE_SUFFIXES, last) {
         // `DB_PASSWORD_APP_USER` and `VAULT_SECRET_ID` may hold either.
         let is_ambiguous = is_variable && is_listed("header id server service user", last);
         return if is_ambiguous { Confidence::Weak } else { Confidence::None };
@@ -209,7 +210,7 @@ pub(super) fn confidence(name: &str) -> Confidence {
 /// Whether a name in lower case and without separators ends like `apikey` or `privatekey`.
 fn is_credential_key(name: &str) -> bool {
     let Some(rest) = name.strip_suffix("key") else { return false };
-    KEYS.split(' ').any(|qualifier| rest.ends_with(qualifier))
+    KEY_QUALIFIERS.split(' ').any(|qualifier| rest.ends_with(qualifier))
 }
 
 /// The words of `REDIS_PASSWORD`, `redis.password` or `redisPassword2`, in lower case.
@@ -259,7 +260,7 @@ mod tests {
     ) {
         for name in names.split(' ') {
             assert_eq!(
-                (mentions(name, CREDENTIALS), holds(name, CREDENTIALS)),
+                (mentions(name, CREDENTIALS), names_secret_of_kind(name, CREDENTIALS)),
                 (is_mentioned, is_held),
                 "{name}"
             );
@@ -269,7 +270,8 @@ mod tests {
     #[test]
     fn the_names_of_servers_are_no_keys() {
         assert_eq!(
-            ["VALKEY_PORT", "KEYDB_PORT", "X-Api-Key", "Cookie"].map(|name| mentions(name, ANY)),
+            ["VALKEY_PORT", "KEYDB_PORT", "X-Api-Key", "Cookie"]
+                .map(|name| mentions(name, ALL_SECRET_KINDS)),
             [false, false, true, true]
         );
     }

@@ -8,7 +8,7 @@
 use super::{
     names::{CREDENTIALS, is_listed, usual_words},
     syntax::{ASSIGNS, XML_VALUE, is_misspelt},
-    value::is_mixed,
+    value::has_digits_and_letters,
 };
 use serde_json::Value;
 use std::{
@@ -20,7 +20,7 @@ use std::{
 const LONGEST_NAME: usize = 255;
 
 /// Common weak passwords, and words that reports and manifests use anyway.
-const COMMON: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim \
+const COMMON_WORDS: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim \
      client cluster config container data database default deleted demo dev development disabled \
      docker enabled error event example failed failover false file guest holds kept key killed \
      kubernetes local localhost lost master memory minio mymaster mysql node none null pass \
@@ -29,7 +29,7 @@ const COMMON: &str = "acknowledged admin always app appendonly auth backup basic
      token true user username valkey volume write writes yes";
 
 /// The first folders of usual paths.
-const ROOTS: &str = "api app bitnami certs conf config data dev etc home mnt opt proc root run \
+const USUAL_ROOT_FOLDERS: &str = "api app bitnami certs conf config data dev etc home mnt opt proc root run \
                      secret secrets srv tls tmp usr var vault";
 
 /// The words that the manifests also use for something other than a secret.
@@ -43,7 +43,7 @@ pub(super) struct OrdinaryWords {
     /// secret.
     images: BTreeSet<String>,
     /// The keys of Secrets, and other names that hold a password.
-    keys: BTreeSet<String>,
+    password_keys: BTreeSet<String>,
 }
 
 impl OrdinaryWords {
@@ -57,7 +57,7 @@ impl OrdinaryWords {
         if object["kind"] == "Secret" {
             for field in ["data", "stringData"] {
                 if let Some(entries) = object[field].as_object() {
-                    self.keys.extend(entries.keys().cloned());
+                    self.password_keys.extend(entries.keys().cloned());
                 }
             }
         }
@@ -80,7 +80,7 @@ impl OrdinaryWords {
     /// Learns a name that holds a password.
     pub(super) fn learn_key(&mut self, name: String) {
         if !name.is_empty() {
-            self.keys.insert(name);
+            self.password_keys.insert(name);
         }
     }
 
@@ -90,21 +90,21 @@ impl OrdinaryWords {
         other: &Self,
         secrets: impl Iterator<Item = &'s Vec<u8>>,
     ) {
-        for word in secrets.filter(|secret| other.has(secret)) {
+        for word in secrets.filter(|secret| other.is_ordinary(secret)) {
             self.used.insert(String::from_utf8_lossy(word).into_owned());
         }
     }
 
     /// Whether a secret counts as ordinary: a common word, a word of the manifests, a usual path, a
     /// small number, or a very short text.
-    pub(super) fn has(&self, secret: &[u8]) -> bool {
+    pub(super) fn is_ordinary(&self, secret: &[u8]) -> bool {
         let Ok(word) = std::str::from_utf8(secret) else { return false };
         let is_too_short = word.len() < 3;
         let is_small_number = word.len() < 6 && word.bytes().all(|byte| byte.is_ascii_digit());
         if is_too_short || is_small_number {
             return true;
         }
-        if is_listed(COMMON, &word.to_ascii_lowercase()) || is_usual_path(word) {
+        if is_listed(COMMON_WORDS, &word.to_ascii_lowercase()) || is_usual_path(word) {
             return true;
         }
         self.used.contains(word)
@@ -114,8 +114,9 @@ impl OrdinaryWords {
 
     /// Returns a pattern that matches `words` only where they are passwords: after a key, after an
     /// option or in a URL. `words` are alternatives (`a|b`). Each capture group holds the word.
-    pub(super) fn as_passwords(&self, words: &str) -> String {
-        let keys: String = self.keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
+    pub(super) fn pattern_as_passwords(&self, words: &str) -> String {
+        let keys: String =
+            self.password_keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
         let name =
             format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:{}))", usual_words(CREDENTIALS).join("|"));
         // A key with its assignment, in YAML, JSON, XML, source code, `sed` or a Dockerfile.
@@ -126,7 +127,7 @@ impl OrdinaryWords {
         // Arguments may stand in a list, each in quotes or on a line of its own.
         let between = r#"[\\"',=\s-]+"#;
         let misspelt: String = self
-            .keys
+            .password_keys
             .iter()
             .filter(|key| is_misspelt(key))
             .flat_map(|key| [regex::escape(key), "|".into()])
@@ -150,7 +151,8 @@ fn name_length<'t>(bytes: impl Iterator<Item = &'t u8>) -> usize {
 
 fn is_usual_path(word: &str) -> bool {
     let Some(path) = word.strip_prefix('/') else { return false };
-    path.split('/').next().is_some_and(|root| is_listed(ROOTS, root)) && !is_mixed(word)
+    path.split('/').next().is_some_and(|root| is_listed(USUAL_ROOT_FOLDERS, root))
+        && !has_digits_and_letters(word)
 }
 
 /// Collects the keys and names below a value in `words`, and its images in `images`.

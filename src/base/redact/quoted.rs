@@ -9,13 +9,13 @@ use std::sync::LazyLock;
 
 /// Matches a field whose map holds secrets: `data` or `stringData` of a Secret, or `literals` of a
 /// kustomize generator.
-static FIELDS: LazyLock<Regex> =
+static SECRET_MAP_FIELD: LazyLock<Regex> =
     LazyLock::new(|| expression(r#"\b(?:data|stringData|literals)\\*["']?[ \t]*:[ \t]*"#));
 /// Matches a key within such a map, in any of the three notations.
 static KEY: LazyLock<Regex> =
     LazyLock::new(|| expression(r#"(?:^|[\s,{\[])\\*["']?[-\w.]+\\*["']?:"#));
 /// The end of a map that Go has printed, and the next field of the object.
-static NEXT: LazyLock<Regex> =
+static END_OF_GO_MAP: LazyLock<Regex> =
     LazyLock::new(|| expression(r"\] (?:immutable|kind|metadata|stringData|type):"));
 
 impl Redactor {
@@ -32,7 +32,7 @@ impl Redactor {
         self.learn_from_output(text.as_bytes());
         let mut clean = String::new();
         let mut rest = text;
-        while let Some(field) = FIELDS.find(rest) {
+        while let Some(field) = SECRET_MAP_FIELD.find(rest) {
             let (before, after_field) = rest.split_at(field.end());
             let line = before[..field.start()].rsplit('\n').next().unwrap_or_default();
             let column = line.chars().count();
@@ -85,7 +85,7 @@ fn map_length(text: &str, column: usize) -> usize {
         Some('{' | '[') => bracketed_length(text),
         // Go does not quote values, so the brackets of its maps cannot be matched reliably.
         Some('m') if text.starts_with("map[") => {
-            NEXT.find(text).map_or(line_end, |next| next.start() + 1)
+            END_OF_GO_MAP.find(text).map_or(line_end, |next| next.start() + 1)
         }
         // A line break that was escaped.
         Some('\\') => line_end,

@@ -8,7 +8,10 @@
 use super::{
     byte_expression, expression,
     names::{Confidence, STEMS, confidence},
-    value::{SUBSTITUTION, ValueReach, is_literal, is_mixed, line_from, readings, without_quotes},
+    value::{
+        SUBSTITUTION, ValueReach, has_digits_and_letters, is_literal, line_from, readings,
+        without_quotes,
+    },
 };
 use regex::{Regex, bytes};
 use std::sync::{LazyLock, OnceLock};
@@ -605,7 +608,9 @@ fn is_typo_of(word: &str, name: &str) -> bool {
 fn is_sentence(line: &str) -> bool {
     let Some((first, rest)) = line.split_once(' ') else { return false };
     let has_syntax = first.contains(['"', '\'', '\\', ',', ';', '$']);
-    !has_syntax && rest.starts_with(char::is_alphabetic) && !line.split(' ').take(3).any(is_mixed)
+    !has_syntax
+        && rest.starts_with(char::is_alphabetic)
+        && !line.split(' ').take(3).any(has_digits_and_letters)
 }
 
 #[cfg(test)]

@@ -380,7 +380,7 @@ fn accidental_variables(password: &str) -> Vec<&str> {
     }
     for name in VARIABLE.captures_iter(password).filter_map(|groups| groups.get(1)) {
         let follows_text = name.start() > 1;
-        if is_mixed(name.as_str()) || (follows_text && !name.as_str().contains('_')) {
+        if has_digits_and_letters(name.as_str()) || (follows_text && !name.as_str().contains('_')) {
             variables.push(name.as_str());
         }
     }
@@ -390,7 +390,7 @@ fn accidental_variables(password: &str) -> Vec<&str> {
 /// Returns the words of a text that have digits and letters, and look like generated passwords.
 fn generated_words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphanumeric())
-        .filter(|word| is_mixed(word) && looks_generated(word))
+        .filter(|word| has_digits_and_letters(word) && looks_generated(word))
 }
 
 /// Whether a value has text of its own, as opposed to being a substitution, a placeholder or a
@@ -436,12 +436,12 @@ fn is_random_word(word: &str) -> bool {
 }
 
 /// Whether a value has both digits and letters.
-pub(super) fn is_mixed(value: &str) -> bool {
+pub(super) fn has_digits_and_letters(value: &str) -> bool {
     value.contains(|letter: char| letter.is_ascii_digit()) && value.contains(char::is_alphabetic)
 }
 
 /// Whether a value is long enough for a generated password, and is not a file name or an address.
 pub(super) fn looks_generated(value: &str) -> bool {
-    let min_length = if is_mixed(value) { 7 } else { 16 };
+    let min_length = if has_digits_and_letters(value) { 7 } else { 16 };
     value.len() >= min_length && !FILE_OR_ADDRESS.is_match(value)
 }

@@ -4,7 +4,7 @@
 use super::value::looks_random;
 
 /// Words that identify a webhook, in its address or in the name before the address.
-const MARKS: [&str; 7] =
+const WEBHOOK_MARKERS: [&str; 7] =
     ["hook", "slack", "discord", "api.telegram.", "chat.googleapis.", "hc-ping.", "logic.azure."];
 /// How far before an address its name may begin.
 const LONGEST_NAME: usize = 64;
@@ -22,7 +22,7 @@ pub(super) fn secrets<'t>(field_name: &str, text: &'t str) -> Vec<&'t str> {
             .split(ends_address)
             .next()
             .unwrap_or_default();
-        let is_webhook = [field_name, before, address].into_iter().any(has_mark);
+        let is_webhook = [field_name, before, address].into_iter().any(has_webhook_marker);
         if !is_webhook || !before.trim_end_matches('s').ends_with("http") {
             continue;
         }
@@ -57,9 +57,9 @@ fn is_token(part: &str) -> bool {
     !is_variable && (is_long || looks_random(part))
 }
 
-fn has_mark(text: &str) -> bool {
+fn has_webhook_marker(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
-    MARKS.iter().any(|mark| text.contains(mark))
+    WEBHOOK_MARKERS.iter().any(|mark| text.contains(mark))
 }
 
 fn ends_address(letter: char) -> bool {

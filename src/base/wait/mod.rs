@@ -44,7 +44,7 @@ fn seconds(time: &Duration) -> String {
 /// Polls a condition at an interval, and optionally on each change, until it holds or times out.
 #[derive(Clone, Debug)]
 pub struct Until {
-    limit: Duration,
+    timeout: Duration,
     every: Duration,
     /// A channel whose every change triggers a poll.
     changes: Option<watch::Receiver<u64>>,
@@ -54,7 +54,7 @@ impl Until {
     /// Creates a wait with a timeout of `limit` that polls every 20 ms.
     #[must_use]
     pub fn within(limit: Duration) -> Self {
-        Self { limit, every: Duration::from_millis(20), changes: None }
+        Self { timeout: limit, every: Duration::from_millis(20), changes: None }
     }
 
     /// Sets the interval between polls.
@@ -89,7 +89,7 @@ impl Until {
     {
         let condition = condition.into();
         let start = Instant::now();
-        let deadline = start + self.limit;
+        let deadline = start + self.timeout;
         let _wait_guard = OpenWaitGuard::new(&condition, deadline);
 
         let mut last_state = String::from("nothing, no look came back in time");

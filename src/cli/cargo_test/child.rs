@@ -116,7 +116,7 @@ fn unexplained_failure(
         return Some(format!("error: {error}"));
     }
     if output.exit == Some(Exit::Bug) {
-        return Some(output.failure());
+        return Some(output.explain_failure());
     }
 
     // A run that tested no guarantee exits with 4, and its ignored tests give the reasons.
@@ -129,7 +129,7 @@ fn unexplained_failure(
 
     match &output.report {
         Some(report) => Some(report.trim_end_matches('\n').to_owned()),
-        None => Some(output.failure()),
+        None => Some(output.explain_failure()),
     }
 }
 

@@ -11,13 +11,13 @@ mod outcome;
 mod plan;
 
 use super::{
-    CliArguments, CliCommand, CommandError, describe, hidden, output::print_error, parse, shard,
-    target,
+    CliArguments, CliCommand, CommandError, hidden, output::print_error, parse, print_problem,
+    shard, target,
 };
 use crate::{
     scenario::{
         case::Case,
-        protocol::{PROGRAM, RunRequest, TestFilter, TestOutcome},
+        protocol::{PROGRAM_NAME, RunRequest, TestFilter, TestOutcome},
     },
     verdicts::Exit,
 };
@@ -79,7 +79,7 @@ const INCOMPLETE_IN_NEXTEST: &str = "Nothing was violated, but nextest cannot sk
 /// parts of its work.
 #[must_use]
 pub fn cargo_test(arguments: &[&str]) -> ExitCode {
-    if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PROGRAM)) {
+    if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PROGRAM_NAME)) {
         return super::main();
     }
     if env::args_os().nth(1).is_some_and(|first| first == "--cli") {
@@ -89,25 +89,28 @@ pub fn cargo_test(arguments: &[&str]) -> ExitCode {
         return code;
     }
 
-    run(arguments, &Flags::parse()).unwrap_or_else(|problem| describe(&problem).into())
+    run(arguments, &Flags::parse()).unwrap_or_else(|problem| print_problem(&problem).into())
 }
 
 /// Replaces this process with the command-line program. Returns only if that fails.
 fn exec_as_cli() -> ExitCode {
     // The program reads its arguments again in each process that it starts, so `--cli` must go.
     let error = match env::current_exe() {
-        Ok(path) => process::Command::new(path).arg0(PROGRAM).args(env::args_os().skip(2)).exec(),
+        Ok(path) => {
+            process::Command::new(path).arg0(PROGRAM_NAME).args(env::args_os().skip(2)).exec()
+        }
         Err(error) => error,
     };
     let error = anyhow::Error::from(error).context("the test program cannot run itself");
-    describe(&error.into()).into()
+    print_problem(&error.into()).into()
 }
 
 /// Plans the tests for the `verify` arguments of the test program, and runs the selected ones.
 fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, CommandError> {
-    let shard_flag = if has_flag(arguments, "--shard") { None } else { shard::flag_of_variable()? };
+    let shard_flag =
+        if has_flag(arguments, "--shard") { None } else { shard::flag_from_environment()? };
     let arguments = &[shard_flag.as_deref().as_slice(), arguments].concat();
-    let mut parsed = parse([PROGRAM, "verify"].iter().chain(arguments).map(OsString::from));
+    let mut parsed = parse([PROGRAM_NAME, "verify"].iter().chain(arguments).map(OsString::from));
     if let Ok(CliArguments { command: CliCommand::Verify(verify), .. }) = &mut parsed {
         // Plan as for a test run that skips no test.
         verify.request = Some(RunRequest::Tests(TestFilter::Skip(Vec::new())));
@@ -203,7 +206,7 @@ fn register_tests(tests: Vec<plan::Test>, flags: &Flags, run: &mut TargetRun) ->
     let mut trials = Vec::new();
     for test in tests {
         let (sender, receiver) = mpsc::channel();
-        let trial = trial(&test.name, receiver).with_ignored_flag(test.is_variant);
+        let trial = waiting_trial(&test.name, receiver).with_ignored_flag(test.is_variant);
         if flags.runs(&trial) {
             run.waiting.insert(test.name, sender);
         } else {
@@ -241,7 +244,7 @@ fn default_jobs(flags: &Flags, target_args: &target::TargetArgs) -> Option<usize
     let usual_jobs = if target_args.is_local() {
         local_jobs()
     } else {
-        usize::from(super::selection_args::jobs(target_args))
+        usize::from(super::selection_args::default_jobs(target_args))
     };
     if let Some(max_threads) = flags.most_threads
         && max_threads < usual_jobs
@@ -263,7 +266,7 @@ fn local_jobs() -> usize {
 }
 
 /// Returns a test that only waits for its outcome from the run.
-fn trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
+fn waiting_trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
     Trial::ignorable_test(name, move || match outcome.recv()? {
         TestOutcome::Passed { .. } => Ok(Completion::Completed),
         TestOutcome::Incomplete { reason } if env::var_os("NEXTEST").is_some() => Err(format!(

@@ -34,7 +34,7 @@ impl TestOutcome {
 
         let mut notes = Vec::new();
         let has_tolerated_damage = verdict
-            .events()
+            .event_results()
             .any(|(_, survival)| survival.loses_earlier_writes() || survival.stays_down());
         if has_tolerated_damage {
             notes.push(run_exit.reason);
@@ -65,7 +65,7 @@ fn why_untested(verdict: &Verdict) -> Option<String> {
 /// Describes the checks that the scenarios left out. `None` if there are none.
 fn why_partial(verdict: &Verdict) -> Option<String> {
     let skipped_checks: BTreeSet<&str> =
-        verdict.scenarios.iter().flat_map(ScenarioResult::not_asked).collect();
+        verdict.scenarios.iter().flat_map(ScenarioResult::not_asked_reasons).collect();
     if skipped_checks.is_empty() {
         return None;
     }

@@ -8,7 +8,7 @@ use crate::{
     cli::target::TargetArgs,
     report::RunReport,
     scenario::{
-        case::{Case, VARIANT},
+        case::{Case, VARIANT_TAG},
         protocol::{RunMessage, TestFilter, TestOutcome},
     },
     verdicts::{ScenarioResult, survival::Event},
@@ -28,7 +28,7 @@ pub(super) struct Test {
 
 impl Test {
     fn for_case(case: &Case, target_args: &TargetArgs) -> Self {
-        let is_variant = case.is_tagged(VARIANT);
+        let is_variant = case.is_tagged(VARIANT_TAG);
         let id = case.test_id();
         let suffix = if is_variant { "::variants" } else { "" };
         Self {

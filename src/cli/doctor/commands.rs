@@ -63,28 +63,28 @@ const COMMANDS: &[(&str, TargetNeed, &[&HostCheck])] = &[
 ];
 
 /// The results of the checks, and what else decides whether a command works.
-pub(super) struct Commands<'r> {
+pub(super) struct CommandSupport<'r> {
     pub(super) rows: &'r [DoctorRow],
     pub(super) os: Os,
     /// Whether this program was built with the given Cargo feature.
     pub(super) has_feature: fn(&str) -> bool,
 }
 
-impl Commands<'_> {
+impl CommandSupport<'_> {
     /// Returns the missing requirements of `verify` on its default target.
-    pub(super) fn verify_lacks(&self) -> Vec<String> {
-        self.lacks(&TargetNeed::Default, &[])
+    pub(super) fn missing_for_verify(&self) -> Vec<String> {
+        self.missing_requirements(&TargetNeed::Default, &[])
     }
 
     /// Whether the official Redis image can start. It needs a uid range, because its entry point
     /// changes the owner of the data and then switches user.
     pub(super) fn official_image_starts(&self) -> bool {
-        self.lacks(&TargetNeed::None, &[&pods::UID_RANGE]).is_empty()
+        self.missing_requirements(&TargetNeed::None, &[&pods::UID_RANGE]).is_empty()
     }
 
     /// Returns the names of the needed checks that failed, and the install command if this build
     /// lacks the target's Cargo feature.
-    fn lacks(&self, target: &TargetNeed, checks: &[&HostCheck]) -> Vec<String> {
+    fn missing_requirements(&self, target: &TargetNeed, checks: &[&HostCheck]) -> Vec<String> {
         let mut missing = Vec::new();
         for row in self.rows {
             let is_listed = checks.iter().any(|check| check.name == row.name);
@@ -112,7 +112,7 @@ impl Commands<'_> {
         let width = COMMANDS.iter().map(|(command, ..)| command.len()).max().unwrap_or(0);
         let mut out = String::new();
         for (command, target, checks) in COMMANDS {
-            let missing = self.lacks(target, checks);
+            let missing = self.missing_requirements(target, checks);
             let _ = if missing.is_empty() {
                 writeln!(out, "{} {command:width$}  works", style.paint(Paint::Good, "✓"))
             } else {
@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn on_macos_verify_needs_the_feature_docker() {
-        let lacks = Commands { rows: &[], os: Os::MacOs, has_feature: |_| false }.verify_lacks();
+        let lacks = CommandSupport { rows: &[], os: Os::MacOs, has_feature: |_| false }
+            .missing_for_verify();
         assert_eq!(lacks, ["`cargo install --locked --path . --features docker`"]);
     }
 }

@@ -62,9 +62,9 @@ pub(super) fn run(arguments: &CliArguments, style: &Style) -> Result<Exit, Comma
     let host = ThisHost { trial: namespace_trial };
     let mut rows = check(&host);
     rows.extend(resources::rows(&host, arguments));
-    let commands = commands::Commands { rows: &rows, os: host.os(), has_feature };
+    let commands = commands::CommandSupport { rows: &rows, os: host.os(), has_feature };
     print(&render(&commands, style))?;
-    Ok(if commands.verify_lacks().is_empty() { Exit::Conformant } else { Exit::Unusable })
+    Ok(if commands.missing_for_verify().is_empty() { Exit::Conformant } else { Exit::Unusable })
 }
 
 /// Runs the checks of programs and kernel features that apply to the host's operating system.
@@ -87,7 +87,7 @@ fn check(host: &dyn Host) -> Vec<DoctorRow> {
 }
 
 /// Formats a line for each check, then one for each command, then the verdict.
-fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
+fn render(commands: &commands::CommandSupport<'_>, style: &Style) -> String {
     let mut out = String::new();
     let width = commands.rows.iter().map(|row| row.name.len()).max().unwrap_or(0);
     for row in commands.rows {
@@ -107,7 +107,7 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
         }
     }
 
-    let verdict = match commands.verify_lacks().len() {
+    let verdict = match commands.missing_for_verify().len() {
         0 if !commands.official_image_starts() => style.paint(
             Paint::Warning,
             "verify can run here, but the official Redis image will not start: it needs a uid \
@@ -135,8 +135,9 @@ mod tests {
     fn a_recorded_host_gets_its_report(#[case] name: &str, #[case] can_verify: bool) {
         let host = RecordedHost::load(name);
         let rows = check(&host);
-        let commands = commands::Commands { rows: &rows, os: host.os(), has_feature: |_| true };
-        assert_eq!(commands.verify_lacks().is_empty(), can_verify);
+        let commands =
+            commands::CommandSupport { rows: &rows, os: host.os(), has_feature: |_| true };
+        assert_eq!(commands.missing_for_verify().is_empty(), can_verify);
         let (report, file) = (
             render(&commands, &Style::PLAIN),
             Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/hosts/{name}.txt")),
@@ -161,7 +162,7 @@ mod tests {
             status,
         }];
         let report = render(
-            &commands::Commands { rows: &rows, os: Os::Linux, has_feature: |_| true },
+            &commands::CommandSupport { rows: &rows, os: Os::Linux, has_feature: |_| true },
             &Style::PLAIN,
         );
         assert!(

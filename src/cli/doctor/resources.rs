@@ -26,32 +26,32 @@ pub(super) fn rows(host: &dyn Host, arguments: &CliArguments) -> Vec<DoctorRow> 
     let mut rows = Vec::new();
     // On other systems, pods run inside a Docker container that has its own programs and images.
     if host.os() == Os::Linux {
-        rows.push(optional(
+        rows.push(optional_row(
             "images",
             "pods run the images that the manifests name",
             images(arguments),
         ));
-        rows.extend(stand_ins(host));
+        rows.extend(check_image_substitutes(host));
     }
-    rows.push(optional("cores", "scenarios run at the same time", cores()));
-    rows.push(optional(
+    rows.push(optional_row("cores", "scenarios run at the same time", cores()));
+    rows.push(optional_row(
         "open files",
         "scenarios run at the same time, and Redis takes 10000 clients",
         open_files(),
     ));
     rows.push(DoctorRow {
         is_required: true,
-        ..optional("disk", "volumes of the pods and evidence", disk())
+        ..optional_row("disk", "volumes of the pods and evidence", disk())
     });
     rows
 }
 
-fn optional(name: &'static str, purpose: &'static str, status: HostCheckStatus) -> DoctorRow {
+fn optional_row(name: &'static str, purpose: &'static str, status: HostCheckStatus) -> DoctorRow {
     DoctorRow { name, purpose, is_required: false, status }
 }
 
 /// Checks the programs of this machine that can run in place of images.
-fn stand_ins(host: &dyn Host) -> [DoctorRow; 6] {
+fn check_image_substitutes(host: &dyn Host) -> [DoctorRow; 6] {
     let programs = Programs::new(BUILT_INS, &BTreeMap::new());
     let postgres = postgres(&programs);
     let redis_7_2 = redis_servers(
@@ -68,19 +68,23 @@ fn stand_ins(host: &dyn Host) -> [DoctorRow; 6] {
         required_without_registries(
             "redis-cli",
             "probes and runbooks call it if no image comes from a registry",
-            program(host, "redis-cli", "redis-tools"),
+            check_program(host, "redis-cli", "redis-tools"),
         ),
-        optional("redis 7.2", "manifests that need Redis 7.2 or later", redis_7_2),
-        optional(
+        optional_row("redis 7.2", "manifests that need Redis 7.2 or later", redis_7_2),
+        optional_row(
             "exporter",
             "the metrics exporter beside Redis",
-            program(host, "prometheus-redis-exporter", "prometheus-redis-exporter"),
+            check_program(host, "prometheus-redis-exporter", "prometheus-redis-exporter"),
         ),
-        optional("postgresql", "the databases of tenants, which some guarantees need", postgres),
-        optional(
+        optional_row(
+            "postgresql",
+            "the databases of tenants, which some guarantees need",
+            postgres,
+        ),
+        optional_row(
             "promtool",
             "tests alerts and the queries of dashboards",
-            program(host, "promtool", "prometheus"),
+            check_program(host, "promtool", "prometheus"),
         ),
     ]
 }
@@ -99,7 +103,7 @@ fn apt_command(package: &str) -> String {
 }
 
 /// Checks that the program `name` is installed. `package` is the Debian package that provides it.
-fn program(host: &dyn Host, name: &str, package: &str) -> HostCheckStatus {
+fn check_program(host: &dyn Host, name: &str, package: &str) -> HostCheckStatus {
     installed(host, name, &["--version"], &apt_command(package))
 }
 
@@ -192,9 +196,12 @@ fn cores() -> HostCheckStatus {
 
 fn open_files() -> HostCheckStatus {
     match open_files::limit() {
-        limit if limit >= open_files::ENOUGH => HostCheckStatus::Works(limit.to_string()),
+        limit if limit >= open_files::SUFFICIENT_LIMIT => HostCheckStatus::Works(limit.to_string()),
         limit => HostCheckStatus::fails(
-            format!("the hard limit is {limit}, enough for `--jobs {}`", open_files::jobs()),
+            format!(
+                "the hard limit is {limit}, enough for `--jobs {}`",
+                open_files::max_parallel_jobs()
+            ),
             open_files::REMEDY,
         ),
     }

@@ -9,9 +9,8 @@ use crate::{
     base::root::BaseFolder,
     manifest::{
         guard::canonical_path,
-        home_under,
         inventory::{CandidateKind, markdown_files},
-        kustomization_in, normalize_path, relative,
+        kustomization_in, kustomize_root_under, normalize_path, relative,
     },
     plan::{
         built_in::{BuiltIn, BuiltIns},
@@ -27,7 +26,7 @@ use std::{
 };
 
 /// The headings that the guarantees of a system cite, by the title of their document.
-type Outlines = BTreeMap<String, BTreeSet<String>>;
+type CitedHeadings = BTreeMap<String, BTreeSet<String>>;
 
 /// A built-in system whose documents the repository has.
 pub(super) struct DocumentedSystem<'f> {
@@ -59,7 +58,7 @@ impl DocumentedSystem<'_> {
 pub(super) struct SystemSearch<'f> {
     pub(super) built_ins: BuiltIns,
     /// Each Redis that was discovered in the repository.
-    pub(super) found: &'f [DiscoveredRedis<'f>],
+    pub(super) discovered: &'f [DiscoveredRedis<'f>],
     /// The paths on the command line.
     pub(super) paths: &'f [PathBuf],
 }
@@ -100,7 +99,7 @@ impl<'f> SystemSearch<'f> {
                 Some(redis) => systems.push(DocumentedSystem {
                     name: system.name,
                     documents: documents.iter().map(|document| document.path.clone()).collect(),
-                    manifests: self.tree(system, redis),
+                    manifests: self.manifest_paths(system, redis),
                     redis,
                 }),
                 None => hints.push(format!(
@@ -123,9 +122,9 @@ impl<'f> SystemSearch<'f> {
         &self,
         system: &BuiltIn,
         with_title: &[&'m Markdown],
-        outlines: &Outlines,
+        outlines: &CitedHeadings,
     ) -> Vec<&'m Markdown> {
-        let is_deployed = self.found.iter().any(|redis| is_named_after(redis, system));
+        let is_deployed = self.discovered.iter().any(|redis| is_named_after(redis, system));
         let mut documents = Vec::new();
         for (title, headings) in outlines {
             let section_count = |document: &Markdown| count_sections(document, headings);
@@ -159,7 +158,7 @@ impl<'f> SystemSearch<'f> {
         let is_asked_for = user_named_documents || is_below_any(&document_path, self.paths);
 
         let mut ranked = Vec::new();
-        for redis in self.found {
+        for redis in self.discovered {
             let has_name = is_named_after(redis, system);
             let link_count = links.count(&redis.files());
             let is_named_after_any_system =
@@ -169,7 +168,7 @@ impl<'f> SystemSearch<'f> {
                 continue;
             }
 
-            let manifests_path = canonical_path(&self.tree(system, redis)[0]);
+            let manifests_path = canonical_path(&self.manifest_paths(system, redis)[0]);
             let shared_folders = manifests_path
                 .iter()
                 .zip(&document_path)
@@ -193,13 +192,16 @@ impl<'f> SystemSearch<'f> {
     /// For a Kustomize overlay, that is the folder that also holds its base, provided that this
     /// folder has the kustomization that the system applies. Otherwise they are the paths of the
     /// Redis.
-    fn tree(&self, system: &BuiltIn, redis: &DiscoveredRedis<'_>) -> Vec<PathBuf> {
+    fn manifest_paths(&self, system: &BuiltIn, redis: &DiscoveredRedis<'_>) -> Vec<PathBuf> {
         let candidate = &redis.deployment.candidate;
         if candidate.kind == CandidateKind::Kustomization {
-            let common_folder = home_under(candidate.path(), BaseFolder::CURRENT);
+            let common_folder = kustomize_root_under(candidate.path(), BaseFolder::CURRENT);
             if is_below_any(&common_folder, self.paths)
-                && kustomization_in(&common_folder.join(system.entry), BaseFolder::CURRENT)
-                    .is_some()
+                && kustomization_in(
+                    &common_folder.join(system.entry_kustomization),
+                    BaseFolder::CURRENT,
+                )
+                .is_some()
             {
                 return vec![relative(
                     &canonical_path(Path::new(".")),
@@ -230,8 +232,8 @@ fn count_sections(document: &Markdown, headings: &BTreeSet<String>) -> usize {
 }
 
 /// Reads the feature files in the folder `features`, and collects the headings that they cite.
-fn outlines(features: &Path) -> anyhow::Result<Outlines> {
-    let mut outlines = Outlines::new();
+fn outlines(features: &Path) -> anyhow::Result<CitedHeadings> {
+    let mut outlines = CitedHeadings::new();
     for guarantee in Document::read_all(features)?.iter().flat_map(|feature| &feature.guarantees) {
         let Some(citation) = guarantee.citation() else { continue };
         let Some(title) = citation.document else { continue };

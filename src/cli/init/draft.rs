@@ -14,14 +14,14 @@ use super::{
 use crate::{base::products::mentions_redis, plan::spec::Markdown};
 
 /// Headings of sections that guarantee nothing.
-const IGNORED: &str = "troubleshoot*|common issues|prerequisite*|related|reference|references|see \
+const IGNORED_HEADINGS: &str = "troubleshoot*|common issues|prerequisite*|related|reference|references|see \
                        also|licen*|contribut*|contents|roadmap|todo|changelog|next \
                        steps|acknowledg*|project \
                        structure|before|future|planned|plans|propos*|open questions|follow \
                        up*|backlog|ideas|implementation plan|migration plan|action \
                        items|rejected|considered|out of scope";
 /// Headings of sections about possibilities or the past.
-const HYPOTHETICAL: &str = "recommend*|best practice*|tuning|trade \
+const HYPOTHETICAL_HEADINGS: &str = "recommend*|best practice*|tuning|trade \
                             off*|tradeoff*|optimiz*|optimis*|alternativ*|example*|option*\
                             |development|local|custom*|advanced|comparison|vs|migrat*|upgrad*\
                             |limitation*|missing|known issues|unsupported|gaps";
@@ -45,7 +45,7 @@ const WEAK_TOPICS: &str = "master|internal|polic*|metric*|availab*|stor*|memory|
                            |db|port|dns|cach*|queue*|session*|latency|load*|connect*|lock*|pub \
                            sub|stream*|key|keys|prefix*|scal*";
 /// Words that make a statement binding.
-const FIRM: &str =
+const FIRM_WORDS: &str =
     "must|never|always|only|every|each|guarantee*|ensur*|automatic*|within|at most|at least";
 
 /// A Rule of the feature that `init` writes.
@@ -176,7 +176,7 @@ fn deserves_draft(statement: &DocumentStatement, is_hypothetical: bool) -> bool 
         return false;
     }
 
-    let is_firm = words.has(FIRM);
+    let is_firm = words.has(FIRM_WORDS);
     let has_number = words.all().iter().any(|word| word.parse::<f64>().is_ok());
     let is_specific = is_firm || has_number;
     let has_weak_topic = words.has(WEAK_TOPICS) || lead.has(TOPICS);
@@ -200,7 +200,7 @@ fn heading_path(document: &Markdown, section_index: Option<usize>) -> Option<Wor
         .collect();
     let words = Words::new(&headings.join(" "));
     let is_plan = headings.iter().any(|heading| heading.eq_ignore_ascii_case("plan"));
-    if words.has(IGNORED) || is_plan { None } else { Some(words) }
+    if words.has(IGNORED_HEADINGS) || is_plan { None } else { Some(words) }
 }
 
 /// Returns the Rules of one section, or of the text before the first heading, without citations.
@@ -210,7 +210,7 @@ fn section_rules(
     topology: ExampleTopology,
 ) -> Vec<DraftedRule> {
     let Some(path_words) = heading_path(document, section_index) else { return Vec::new() };
-    let is_hypothetical = path_words.has(HYPOTHETICAL);
+    let is_hypothetical = path_words.has(HYPOTHETICAL_HEADINGS);
     let is_factual = !is_hypothetical && !path_words.has(NEGATIONS);
     let section_server = MentionedServer::in_section(document, section_index);
 
@@ -248,7 +248,7 @@ fn section_rules(
             untested.push(statement.text.clone());
         }
         for scenario in scenarios {
-            let sources = vec![source(statement, &heading_text)];
+            let sources = vec![describe_source(statement, &heading_text)];
             rules.push(DraftedRule {
                 sections: Vec::new(),
                 sources,
@@ -277,7 +277,7 @@ fn section_rules(
 }
 
 /// Describes where a scenario comes from. `heading` is that of the statement's section.
-fn source(statement: &DocumentStatement, heading: &str) -> String {
+fn describe_source(statement: &DocumentStatement, heading: &str) -> String {
     if statement.is_code {
         format!("code or the heading of the section {heading}")
     } else {

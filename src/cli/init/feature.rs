@@ -13,7 +13,7 @@ use crate::{
 };
 use std::fmt::Write as _;
 
-const HEAD: &str = "Feature: What our Redis guarantees\n  `redis-conformance steps` lists what a \
+const FEATURE_HEADER: &str = "Feature: What our Redis guarantees\n  `redis-conformance steps` lists what a \
                     scenario can say.\n";
 const DRAFT_INSTRUCTIONS: &str =
     "  The name of a Rule with a scenario says what that tries. Compare it \
@@ -59,7 +59,7 @@ pub(super) fn for_use(start_step: &str, usage: &RedisUsage) -> String {
         ));
     }
 
-    let mut text = HEAD.to_owned();
+    let mut text = FEATURE_HEADER.to_owned();
     for (number, (rule, scenarios)) in (1..).zip(rules) {
         let _ = write!(text, "\n  @REDIS-{number}\n  Rule: {rule}\n\n{scenarios}");
     }
@@ -85,7 +85,7 @@ pub(super) fn for_documents(
     topology: ExampleTopology,
     redactor: &Redactor,
 ) -> (Option<String>, String) {
-    let mut text = format!("{HEAD}{DRAFT_INSTRUCTIONS}");
+    let mut text = format!("{FEATURE_HEADER}{DRAFT_INSTRUCTIONS}");
     let mut summary = String::new();
     let mut rule_number = 0;
     for document in documents {

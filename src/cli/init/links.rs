@@ -28,7 +28,7 @@ impl ManifestLinks {
             let bodies = document.sections.iter().map(|section| &section.body);
             for text in bodies.chain([&document.preamble]) {
                 for path in applied_paths(text) {
-                    applied.extend(files_of(document, &path));
+                    applied.extend(applied_files(document, &path));
                 }
                 for word in text.split(ends_path) {
                     named.extend(named_path(document, word));
@@ -90,7 +90,7 @@ fn applied_paths(text: &str) -> Vec<String> {
 
 /// Resolves an argument of `kubectl apply -f`: returns the file, or the manifests directly in the
 /// folder. `path` is relative to the document, or else to the current folder.
-fn files_of(document: &Markdown, path: &str) -> Vec<PathBuf> {
+fn applied_files(document: &Markdown, path: &str) -> Vec<PathBuf> {
     let candidates = [document.path.with_file_name(path), path.into()];
     let Some(path) = candidates.iter().find(|path| path.exists()).map(|path| canonical_path(path))
     else {

@@ -19,23 +19,26 @@ use std::{
 };
 
 /// The values of the keys `manifests` and `with` of a system in the config file.
-pub(super) struct Manifests {
+pub(super) struct SystemManifests {
     pub(super) paths: Vec<PathBuf>,
     /// Files outside `paths` that define objects which the Redis needs.
     pub(super) with: Vec<PathBuf>,
 }
 
-impl Manifests {
+impl SystemManifests {
     /// Returns the ways to name the manifests of `redis`, the best first: as the whole deployment,
     /// or as a list of chosen files.
     ///
     /// The whole deployment comes first if all its files are chosen. The list is still offered
     /// then, because a folder with a file that is no manifest cannot be read as a whole.
     pub(super) fn choices(redis: &DiscoveredRedis<'_>, links: &ManifestLinks) -> Vec<Self> {
-        let whole = Self { paths: redis.paths(), with: redis.deployment.candidate.with.clone() };
+        let whole = Self {
+            paths: redis.paths(),
+            with: redis.deployment.candidate.supporting_files.clone(),
+        };
         let Some(deployment_files) = plain_files(redis) else { return vec![whole] };
 
-        let chosen = choose(&redis.own_file(), &deployment_files, links);
+        let chosen = choose(&redis.workload_file(), &deployment_files, links);
         let are_all_chosen = deployment_files == chosen.iter().cloned().collect();
         let current_folder = canonical_path(Path::new("."));
         let file_list = Self {

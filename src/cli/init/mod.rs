@@ -46,7 +46,7 @@ use anyhow::Context as _;
 use built_in::{DocumentedSystem, SystemSearch};
 use clap::Args;
 use links::ManifestLinks;
-use manifests::Manifests;
+use manifests::SystemManifests;
 use recognize::ExampleTopology;
 use serde_json::Value;
 use std::{
@@ -104,15 +104,15 @@ struct DiscoveredRedis<'d> {
 }
 
 /// The Redis that the feature is about.
-struct Example<'f> {
-    found: &'f DiscoveredRedis<'f>,
+struct ExampleRedis<'f> {
+    redis: &'f DiscoveredRedis<'f>,
     /// The manifests of its system.
-    manifests: Manifests,
+    manifests: SystemManifests,
     /// The shortest name that no other Redis of its system has.
     name: String,
     topology: ExampleTopology,
     /// The YAML lines of the key `start` of its system.
-    start: String,
+    start_yaml: String,
 }
 
 /// The names of the system and the feature file that `init` adds.
@@ -126,7 +126,7 @@ impl Init {
         let names = self.new_names();
         let feature_file = Path::new(&names.feature_file);
         let config_file = arguments.config.as_deref().unwrap_or(Path::new(FILE));
-        let config = Config::find_before(
+        let config = Config::find_with_unwritten_feature(
             arguments.config.as_deref(),
             Some(feature_file),
             BaseFolder::CURRENT,
@@ -153,25 +153,26 @@ impl Init {
         }
 
         // Built-in systems bring their own features, so their documents need no draft.
-        let search = SystemSearch { built_ins: BUILT_INS, found: &discovered, paths: &self.paths };
+        let search =
+            SystemSearch { built_ins: BUILT_INS, discovered: &discovered, paths: &self.paths };
         let (built_in_systems, hints) = search.run(&documents)?;
         documents.retain(|document| {
             !built_in_systems.iter().any(|system| system.documents.contains(&document.path))
         });
-        let candidates = self.needing_a_feature(&discovered, &built_in_systems, &documents);
+        let candidates = self.example_candidates(&discovered, &built_in_systems, &documents);
         let example =
-            self.example(candidates, &ManifestLinks::in_documents(&documents), &config)?;
+            self.choose_example(candidates, &ManifestLinks::in_documents(&documents), &config)?;
 
         let mut system_entries = self.built_in_entries(&built_in_systems, &config);
         let are_entries_needed =
             !system_entries.is_empty() || (example.is_some() && !documents.is_empty());
         if let Some(example) = &example {
-            system_entries += &self.entry(example, &names, &documents, &config);
+            system_entries += &self.example_entry(example, &names, &documents, &config);
         }
         let mut out = String::new();
         let wrote_config = write_config(
             config_file,
-            &uses(&discovered, &redactor),
+            &uses_yaml(&discovered, &redactor),
             &system_entries,
             are_entries_needed,
             &mut out,
@@ -215,9 +216,9 @@ impl Init {
             if config.systems.sources.contains_key(system.name) {
                 continue;
             }
-            let manifests = Manifests {
+            let manifests = SystemManifests {
                 paths: system.manifests.clone(),
-                with: system.redis.deployment.candidate.with.clone(),
+                with: system.redis.deployment.candidate.supporting_files.clone(),
             };
             let keys = self.source_keys(&manifests, &system.documents, config);
             let _ = write!(entries, "  {}:\n{}", system.name, keys);
@@ -227,7 +228,7 @@ impl Init {
 
     /// Returns each Redis that a new feature may be about. A built-in system brings its own
     /// features, so without `--document` its Redis is left out.
-    fn needing_a_feature<'f>(
+    fn example_candidates<'f>(
         &self,
         discovered: &'f [DiscoveredRedis<'f>],
         built_in: &[DocumentedSystem<'_>],
@@ -297,25 +298,25 @@ impl Init {
     ///
     /// A candidate counts only if it is still found when its manifests are loaded the way a
     /// system's manifests are.
-    fn example<'f>(
+    fn choose_example<'f>(
         &self,
         mut ranked: Vec<&'f DiscoveredRedis<'f>>,
         links: &ManifestLinks,
         config: &Config,
-    ) -> Result<Option<Example<'f>>, CommandError> {
+    ) -> Result<Option<ExampleRedis<'f>>, CommandError> {
         ranked.sort_by_cached_key(|redis| ExampleRank::new(redis, links));
         let chart_options = self.charts.charts().options(&self.values, &[], config);
         let options = LoadOptions::new(chart_options, Trust::inherited());
         let runtime = runtime()?;
 
         for redis in ranked {
-            for manifests in Manifests::choices(redis, links) {
+            for manifests in SystemManifests::choices(redis, links) {
                 let deployment = runtime.block_on(Box::pin(
                     DeploymentCandidate::from_paths(&manifests.paths, &options).load(&options),
                 ));
                 let Ok((manifest_set, _)) = &deployment.loaded else { continue };
                 if let Some(example) =
-                    Example::new(redis, manifests, manifest_set, &deployment.roles)
+                    ExampleRedis::new(redis, manifests, manifest_set, &deployment.roles)
                 {
                     return Ok(Some(example));
                 }
@@ -325,9 +326,9 @@ impl Init {
     }
 
     /// Returns the entry under `systems` for the new feature.
-    fn entry(
+    fn example_entry(
         &self,
-        example: &Example<'_>,
+        example: &ExampleRedis<'_>,
         NewSystemNames { system, feature_file }: &NewSystemNames,
         documents: &[Markdown],
         config: &Config,
@@ -337,23 +338,23 @@ impl Init {
         let keys = self.source_keys(&example.manifests, &documents, config);
         format!(
             "  {system}:\n    features: {}\n{keys}{}",
-            from_config(Path::new(feature_file), config),
-            example.start
+            relative_to_config(Path::new(feature_file), config),
+            example.start_yaml
         )
     }
 
     /// Returns the YAML lines of a system that name its manifests, Helm settings and documents.
     fn source_keys(
         &self,
-        Manifests { paths, with }: &Manifests,
+        SystemManifests { paths, with }: &SystemManifests,
         documents: &[PathBuf],
         config: &Config,
     ) -> String {
         let path_list = |paths: &[PathBuf]| {
-            paths.iter().map(|path| from_config(path, config)).collect::<Value>()
+            paths.iter().map(|path| relative_to_config(path, config)).collect::<Value>()
         };
         let manifests = match paths.as_slice() {
-            [path] => Value::from(from_config(path, config)),
+            [path] => Value::from(relative_to_config(path, config)),
             _ => path_list(paths),
         };
         let charts = self.charts.charts();
@@ -416,13 +417,13 @@ struct ExampleRank {
 impl ExampleRank {
     fn new(redis: &DiscoveredRedis<'_>, links: &ManifestLinks) -> Self {
         let candidate = &redis.deployment.candidate;
-        let own_file = redis.own_file();
+        let own_file = redis.workload_file();
         let apply_order = links.applied.iter().position(|file| *file == own_file);
         Self {
             apply_order: apply_order.unwrap_or(usize::MAX),
             is_named: Reverse(links.named.contains(&own_file)),
             links: Reverse(links.count(&redis.files())),
-            needs_several_paths: !candidate.with.is_empty() || !candidate.is_one_path(),
+            needs_several_paths: !candidate.supporting_files.is_empty() || !candidate.is_one_path(),
             connections: Reverse(redis.usage.connections.len()),
             is_replica: redis.is_replica,
         }
@@ -431,7 +432,7 @@ impl ExampleRank {
 
 impl<'d> DiscoveredRedis<'d> {
     /// Returns the canonical path of the file that defines its workload.
-    fn own_file(&self) -> PathBuf {
+    fn workload_file(&self) -> PathBuf {
         let server =
             self.deployment.roles.servers().find(|server| server.id.workload == self.workload);
         server.map(|server| canonical_path(&server.id.place.file)).unwrap_or_default()
@@ -458,7 +459,7 @@ impl<'d> DiscoveredRedis<'d> {
         let roles = Roles::from_index(&index);
         let applications = ApplicationAnalysis::analyze(&index, &roles);
         applications.register_secrets(redactor);
-        manifest_set.teach_secrets(redactor);
+        manifest_set.register_secrets(redactor);
 
         let discovered = roles.redis.iter().map(|redis| Self {
             deployment,
@@ -480,11 +481,11 @@ impl<'d> DiscoveredRedis<'d> {
     }
 }
 
-impl<'f> Example<'f> {
+impl<'f> ExampleRedis<'f> {
     /// Returns `None` if `set` lacks the Redis, or if the Redis has no unique name there.
     fn new(
         found: &'f DiscoveredRedis<'f>,
-        manifests: Manifests,
+        manifests: SystemManifests,
         set: &ManifestSet,
         roles: &Roles,
     ) -> Option<Self> {
@@ -514,7 +515,7 @@ impl<'f> Example<'f> {
             is_cluster: redis.is_cluster(),
             is_compose: set.get(key)?.is_of_compose(),
         };
-        Some(Self { found, manifests, name, topology, start: start::key(set, roles) })
+        Some(Self { redis: found, manifests, name, topology, start_yaml: start::key(set, roles) })
     }
 
     /// Writes the feature file unless it exists, and appends the messages for the user to `out`.
@@ -529,12 +530,12 @@ impl<'f> Example<'f> {
         let start_step = format!("Given Redis {} runs", Value::from(self.name.as_str()));
         let (drafted, summary) =
             feature::for_documents(documents, &start_step, self.topology, redactor);
-        let text = drafted.unwrap_or_else(|| feature::for_use(&start_step, &self.found.usage));
+        let text = drafted.unwrap_or_else(|| feature::for_use(&start_step, &self.redis.usage));
 
-        if create(file, &text, out)? && !documents.is_empty() {
+        if write_if_absent(file, &text, out)? && !documents.is_empty() {
             let hint =
                 if deployment_count > 1 { " For another deployment, run `init PATH`." } else { "" };
-            let workload = self.found.workload.to_string();
+            let workload = self.redis.workload.to_string();
             let workload =
                 if self.topology.is_compose { in_compose_words(&workload) } else { workload };
             let about = format!(
@@ -548,7 +549,7 @@ impl<'f> Example<'f> {
 }
 
 /// Makes a path relative to the folder of the config file.
-fn from_config(path: &Path, config: &Config) -> String {
+fn relative_to_config(path: &Path, config: &Config) -> String {
     let config_to_current =
         relative(&canonical_path(&config.folder), &canonical_path(Path::new(".")));
     if config_to_current == Path::new(".") {
@@ -573,7 +574,7 @@ fn write_config(
         format!("systems:\n{system_entries}")
     };
     let settings = format!("{uses}{systems}");
-    let is_new = create(file, &settings, out)?;
+    let is_new = write_if_absent(file, &settings, out)?;
 
     if system_entries.contains(SECRET_OMITTED) {
         let _ = writeln!(
@@ -591,7 +592,7 @@ fn write_config(
 }
 
 /// Writes a file unless it exists, and reports the outcome in `out`. Returns whether it wrote it.
-fn create(path: &Path, text: &str, out: &mut String) -> Result<bool, CommandError> {
+fn write_if_absent(path: &Path, text: &str, out: &mut String) -> Result<bool, CommandError> {
     let written = match fs::File::create_new(path) {
         Ok(mut file) => file.write_all(text.as_bytes()),
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
@@ -606,7 +607,7 @@ fn create(path: &Path, text: &str, out: &mut String) -> Result<bool, CommandErro
 }
 
 /// Returns the key `uses` of the config file, with a line for each name of a Redis.
-fn uses(discovered: &[DiscoveredRedis<'_>], redactor: &Redactor) -> String {
+fn uses_yaml(discovered: &[DiscoveredRedis<'_>], redactor: &Redactor) -> String {
     let mut by_name: BTreeMap<&str, Vec<&RedisUsage>> = BTreeMap::new();
     for redis in discovered {
         by_name.entry(&redis.workload.name).or_default().push(&redis.usage);

@@ -46,16 +46,16 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// ```
 pub struct Deployment {
     /// Sends requests to the running scenario.
-    pub(super) asks: UnboundedSender<PendingRequest>,
+    pub(super) requests: UnboundedSender<PendingRequest>,
     /// The child process that runs the deployment for a plain test; `None` in a Rust step. It is
     /// dropped after the sender above.
-    pub(super) served: Option<FixtureServer>,
+    pub(super) server: Option<FixtureServer>,
 }
 
 impl fmt::Debug for Deployment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Deployment")
-            .field("is_fixture", &self.served.is_some())
+            .field("is_fixture", &self.server.is_some())
             .finish_non_exhaustive()
     }
 }
@@ -174,14 +174,14 @@ impl Deployment {
 
     /// Sends a request to the running scenario, and converts a failure to the public [`Error`].
     pub(super) async fn ask(&self, request: ScenarioRequest) -> Result<ScenarioReply, Error> {
-        self.pass_on(request).await.map_err(Error)
+        self.send_request(request).await.map_err(Error)
     }
 
     /// Sends a call to the running scenario, and waits for its reply.
-    pub(super) async fn pass_on(&self, request: ScenarioRequest) -> ReplyResult {
+    pub(super) async fn send_request(&self, request: ScenarioRequest) -> ReplyResult {
         let (reply_sender, reply) = oneshot::channel();
-        self.asks.send((request, reply_sender)).map_err(|_| ended())?;
-        reply.await.map_err(|_| ended())?
+        self.requests.send((request, reply_sender)).map_err(|_| deployment_ended())?;
+        reply.await.map_err(|_| deployment_ended())?
     }
 }
 
@@ -195,7 +195,7 @@ pub(super) fn show_notes(reply: ScenarioReply) -> Result<(), Error> {
 }
 
 /// Returns the error for a request to a deployment that no longer runs.
-pub(super) fn ended() -> ScenarioRequestError {
+pub(super) fn deployment_ended() -> ScenarioRequestError {
     ScenarioRequestError::no_verdict("the deployment has ended")
 }
 

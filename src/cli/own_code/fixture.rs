@@ -2,7 +2,7 @@
 //! deployment in a child process, and the test sends requests to it.
 
 use super::{
-    deployment::{Deployment, Error, ended, show_notes},
+    deployment::{Deployment, Error, deployment_ended, show_notes},
     program,
 };
 use crate::scenario::protocol::{FixtureServer, ScenarioRequest};
@@ -109,9 +109,9 @@ impl DeploymentBuilder {
         let first_request = (ScenarioRequest::Steps(first_step), reply_sender);
         let server = FixtureServer::start(&program, &arguments, first_request, request_receiver)
             .map_err(Error)?;
-        let deployment = Deployment { asks: request_sender, served: Some(server) };
+        let deployment = Deployment { requests: request_sender, server: Some(server) };
 
-        let reply = first_reply.await.unwrap_or_else(|_| Err(ended()));
+        let reply = first_reply.await.unwrap_or_else(|_| Err(deployment_ended()));
         show_notes(reply.map_err(Error)?)?;
         Ok(deployment)
     }

@@ -6,7 +6,7 @@
 
 use crate::{
     base::build,
-    scenario::protocol::{EXAMPLE, PROGRAM, ScenarioRequestError},
+    scenario::protocol::{EXAMPLE_FILE, PROGRAM_NAME, ScenarioRequestError},
 };
 use anyhow::{Context as _, ensure};
 use std::{
@@ -29,27 +29,27 @@ pub(super) fn find() -> Result<OsString, ScenarioRequestError> {
             example().map_err(|error| ScenarioRequestError::no_verdict(format!("{error:#}")))
         })
         .clone()?;
-    Ok(example.map_or_else(|| PROGRAM.into(), PathBuf::into_os_string))
+    Ok(example.map_or_else(|| PROGRAM_NAME.into(), PathBuf::into_os_string))
 }
 
 /// Returns the crate's example program, building it if needed; `None` if the crate has none or the
 /// test does not run from Cargo's output folder.
 fn example() -> anyhow::Result<Option<PathBuf>> {
     let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| ".".into()));
-    if !package.join(EXAMPLE).is_file() {
+    if !package.join(EXAMPLE_FILE).is_file() {
         return Ok(None);
     }
 
     let test_program = env::current_exe().context("the path of the test program is unknown")?;
     let Some(output) = OutputFolder::containing(&test_program) else { return Ok(None) };
-    let program = output.path.join("examples").join(PROGRAM);
+    let program = output.path.join("examples").join(PROGRAM_NAME);
     if is_this_build(&program) {
         return Ok(Some(program));
     }
 
     // With a filter or `--test`, Cargo has left out the examples.
     let failure_message = format!(
-        "{EXAMPLE} cannot be built for this test; run `cargo test --no-run` with the same \
+        "{EXAMPLE_FILE} cannot be built for this test; run `cargo test --no-run` with the same \
          features first"
     );
     let status =
@@ -61,7 +61,7 @@ fn example() -> anyhow::Result<Option<PathBuf>> {
 /// Whether `program` reports the same build as this library.
 fn is_this_build(program: &Path) -> bool {
     Command::new(program)
-        .arg(build::IDENTIFY)
+        .arg(build::IDENTIFY_ARGUMENT)
         .output()
         .is_ok_and(|output| output.stdout.trim_ascii() == build::identity().as_bytes())
 }
@@ -96,7 +96,7 @@ impl<'a> OutputFolder<'a> {
     fn build_command(&self) -> Command {
         let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         cargo
-            .args(["build", "--offline", "--example", PROGRAM, "--profile"])
+            .args(["build", "--offline", "--example", PROGRAM_NAME, "--profile"])
             .arg(self.profile)
             .arg("--target-dir")
             .arg(self.target_dir);
@@ -104,7 +104,7 @@ impl<'a> OutputFolder<'a> {
             cargo.args(["--target", build::TRIPLE]);
         }
         for feature in build::target_features() {
-            cargo.arg(format!("--features={PROGRAM}/{feature}"));
+            cargo.arg(format!("--features={PROGRAM_NAME}/{feature}"));
         }
         // Build scripts such as that of the crate `ring` watch these variables. If they stayed set,
         // Cargo would build everything again.

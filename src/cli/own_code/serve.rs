@@ -11,7 +11,7 @@ use crate::{
     cli::{
         CommandError,
         progress::{interrupt, on_thread},
-        selection_args::{EVIDENCE, SelectionArgs},
+        selection_args::{DEFAULT_EVIDENCE_FOLDER, SelectionArgs},
         session::RunSession,
     },
     config_file::Config,
@@ -19,10 +19,10 @@ use crate::{
     plan::spec::{self, definitions, expand},
     report::{Event, Purpose},
     scenario::{
-        case::{Case, DEPLOYS, DISRUPTIVE},
+        case::{Case, DEPLOYS_TAG, DISRUPTIVE},
         protocol::{ReplyResult, RunMessage, ScenarioRequest, ScenarioRequestError},
         run::ScenarioKeeper,
-        steps::own::{STEP_FORM, parse_steps},
+        steps::own::{STEP_SYNTAX_ADVICE, parse_steps},
     },
     verdicts::{Exit, Outcome, step_and_message},
 };
@@ -35,7 +35,7 @@ use tokio::sync::{
 
 /// The text of the last step, which answers the test's calls.
 const SERVING_STEP: &str = "the test runs";
-const UNREADABLE: &str =
+const UNREADABLE_CALL: &str =
     "a call of the test cannot be read; use one build for the library and the program";
 
 /// Tells the test that its request is understood, and refuses what cannot be served.
@@ -54,11 +54,11 @@ pub(in crate::cli) fn run(mut args: SelectionArgs, config: &Config) -> Result<Ex
     let mut lines = read_input()?;
     let first_line = lines.blocking_recv().ok_or_else(CommandError::interrupted)?;
     let Ok(ScenarioRequest::Steps(first_step)) = first_line.parse::<ScenarioRequest>() else {
-        return Err(CommandError::usage(UNREADABLE));
+        return Err(CommandError::usage(UNREADABLE_CALL));
     };
 
     let temporary = tempfile::tempdir().context("no temporary folder can be created")?;
-    if args.evidence == Path::new(EVIDENCE) {
+    if args.evidence == Path::new(DEFAULT_EVIDENCE_FOLDER) {
         args.evidence = temporary.path().join("evidence");
     }
     // Do not go on with a repaired copy of manifests that fail to build: a passing test could not
@@ -69,7 +69,7 @@ pub(in crate::cli) fn run(mut args: SelectionArgs, config: &Config) -> Result<Ex
     let mut session = RunSession::open(
         &args,
         config,
-        |runtime, events| on_thread(runtime, ignore(events)),
+        |runtime, events| on_thread(runtime, discard_events(events)),
         keep_running,
         ScenarioKeeper::default(),
     )?;
@@ -93,7 +93,7 @@ pub(super) fn read_input() -> anyhow::Result<UnboundedReceiver<String>> {
 }
 
 /// Discards the progress events until the run has finished.
-async fn ignore(mut events: UnboundedReceiver<Event>) {
+async fn discard_events(mut events: UnboundedReceiver<Event>) {
     while events.recv().await.is_some_and(|event| !matches!(event, Event::RunFinished)) {}
 }
 
@@ -119,8 +119,9 @@ fn fixture_case(
     let location = Place::of_file("the first step");
     // The step may hold a password.
     session.redactor().learn_from_output(first_step.as_bytes());
-    let mut parsed_steps = parse_steps(first_step)
-        .map_err(|_| CommandError::usage(format!("the first step is no step; {STEP_FORM}")))?;
+    let mut parsed_steps = parse_steps(first_step).map_err(|_| {
+        CommandError::usage(format!("the first step is no step; {STEP_SYNTAX_ADVICE}"))
+    })?;
     parsed_steps
         .extend(parse_steps(&format!("Given {SERVING_STEP}")).map_err(CommandError::usage)?);
     let custom_definitions =
@@ -129,9 +130,9 @@ fn fixture_case(
     let steps = expand(&parsed_steps, &location.file, &custom_definitions)
         .map_err(|error| CommandError::usage(session.redactor().text(&error.to_string())))?;
 
-    // With `DEPLOYS`, a crashing metrics exporter fails the scenario. Without the tag, the scenario
-    // would run again without that exporter.
-    let mut tags = vec![DEPLOYS];
+    // With `DEPLOYS_TAG`, a crashing metrics exporter fails the scenario. Without the tag, the
+    // scenario would run again without that exporter.
+    let mut tags = vec![DEPLOYS_TAG];
     if has_own_cluster {
         tags.push(DISRUPTIVE);
     }
@@ -190,11 +191,11 @@ async fn answer_calls(
     remarks: &impl Fn() -> BTreeSet<String>,
 ) -> anyhow::Result<()> {
     // The test's first call was the first step, which has already run. Reply to that call now.
-    send(scenario.deployment.pass_on(ScenarioRequest::Earlier).await, remarks())?;
+    send(scenario.deployment.send_request(ScenarioRequest::Earlier).await, remarks())?;
     while let Some(line) = lines.recv().await {
         let reply = match line.parse::<ScenarioRequest>() {
-            Ok(request) => scenario.deployment.pass_on(request).await,
-            Err(_) => Err(ScenarioRequestError::no_verdict(UNREADABLE)),
+            Ok(request) => scenario.deployment.send_request(request).await,
+            Err(_) => Err(ScenarioRequestError::no_verdict(UNREADABLE_CALL)),
         };
         send(reply, remarks())?;
     }

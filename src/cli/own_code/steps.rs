@@ -187,8 +187,8 @@ impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> RustStepFunction
         stored_scenario: &'a mut Option<Box<dyn Any>>,
         invocation: StepInvocation,
     ) -> LocalBoxFuture<'a, StepResult> {
-        let StepInvocation { asks: request_sender, arguments, doc_string, table } = invocation;
-        let deployment = Deployment { asks: request_sender, served: None };
+        let StepInvocation { requests: request_sender, arguments, doc_string, table } = invocation;
+        let deployment = Deployment { requests: request_sender, server: None };
         Box::pin(async move {
             let stored_scenario = stored_scenario.get_or_insert_with(|| {
                 Box::new(Scenario {

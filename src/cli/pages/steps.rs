@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 const SOURCE: &str = "the steps and their comments";
 
-const GENERAL: &str = "# Steps
+const GENERAL_PAGE_INTRO: &str = "# Steps
 
 These steps work on a single Redis, replicas, Sentinels, a Cluster and a Compose file, or say why \
                        they cannot. The [recipes](../guarantees/recipes.md) show them in use. \
@@ -19,7 +19,7 @@ A word in braces is a [parameter](#parameters). `And` repeats the keyword before
                        a step stands between two lines with `\"\"\"`.
 ";
 
-const SPECIAL: &str = "# More steps
+const SPECIAL_PAGE_INTRO: &str = "# More steps
 
 Your features can use each of these beside the [general steps](steps.md), with the same \
                        [parameters](steps.md#parameters). Many need a certain deployment, such as \
@@ -48,12 +48,12 @@ fn the_pages_of_steps_are_current() {
     assert_current(
         "steps",
         SOURCE,
-        &format!("{GENERAL}{}{}", sections(&general), parameters(&built_in_steps)),
+        &format!("{GENERAL_PAGE_INTRO}{}{}", sections(&general), parameters(&built_in_steps)),
     );
     assert_current(
         "more-steps",
         SOURCE,
-        &format!("{SPECIAL}{}{}", contents(&special), sections(&special)),
+        &format!("{SPECIAL_PAGE_INTRO}{}{}", contents(&special), sections(&special)),
     );
 }
 

@@ -33,7 +33,7 @@ use tokio::sync::OnceCell;
 
 /// A cluster, shared by all scenarios of the run.
 pub(in crate::cli) struct SharedCluster {
-    place: TargetArgs,
+    target_args: TargetArgs,
     /// Whether a cluster that is created for the run is left running afterwards.
     keep: bool,
     /// Set when no remaining scenario needs more than a few nodes.
@@ -42,7 +42,7 @@ pub(in crate::cli) struct SharedCluster {
     programs: Programs,
     /// Brings images into a kind or k3d cluster.
     supplier: Arc<ImageSupplier>,
-    state: OnceCell<ClusterResources>,
+    resources: OnceCell<ClusterResources>,
 }
 
 /// The resources that `prepare` acquires and `finish` releases.
@@ -54,7 +54,7 @@ struct ClusterResources {
 }
 
 /// Returns the tool that creates the cluster of `--target kind` or `--target k3d`.
-pub(super) fn maker(target_args: &TargetArgs) -> ClusterTool {
+pub(super) fn cluster_tool(target_args: &TargetArgs) -> ClusterTool {
     if target_args.target == "k3d" { ClusterTool::K3d } else { ClusterTool::Kind }
 }
 
@@ -67,17 +67,17 @@ impl SharedCluster {
     ) -> Self {
         let programs = Programs::new(config.built_ins, &config.images);
         Self {
-            place: target_args.clone(),
+            target_args: target_args.clone(),
             keep,
             needs_few_nodes: AtomicBool::new(false),
             programs,
             supplier: Arc::new(supplier),
-            state: OnceCell::new(),
+            resources: OnceCell::new(),
         }
     }
 
     fn cluster(&self) -> Result<&Arc<Cluster>, TargetError> {
-        self.state
+        self.resources
             .get()
             .and_then(|resources| resources.cluster.get())
             .ok_or_else(|| TargetError::broken("using the cluster", anyhow!("there is none")))
@@ -85,20 +85,25 @@ impl SharedCluster {
 
     /// Returns the existing cluster of `--context`, or else a kind or k3d cluster.
     fn source(&self, run_name: &str, folder: &Path) -> anyhow::Result<Arc<dyn Source>> {
-        if let Some(context) = &self.place.context {
+        if let Some(context) = &self.target_args.context {
             let access = Access { kubeconfig: self.kubeconfig()?, context: context.clone() };
-            let image = self.place.client_image.clone().unwrap_or_else(|| CLIENT_IMAGE.to_owned());
-            return Ok(Arc::new(Existing::of(access, image, self.place.namespace.clone())));
+            let image =
+                self.target_args.client_image.clone().unwrap_or_else(|| CLIENT_IMAGE.to_owned());
+            return Ok(Arc::new(Existing::of(access, image, self.target_args.namespace.clone())));
         }
 
         let run_suffix = run_name.rsplit_once('-').map_or(run_name, |(_, suffix)| suffix);
-        let name = match &self.place.cluster_name {
+        let name = match &self.target_args.cluster_name {
             Some(name) => name.clone(),
             None => format!("redis-conformance-{run_suffix}"),
         };
-        let mut cluster =
-            ManagedCluster::named(maker(&self.place), name, self.keep, folder.to_path_buf())?
-                .with_supplier(Arc::clone(&self.supplier));
+        let mut cluster = ManagedCluster::named(
+            cluster_tool(&self.target_args),
+            name,
+            self.keep,
+            folder.to_path_buf(),
+        )?
+        .with_supplier(Arc::clone(&self.supplier));
         // A cluster that is kept may serve any later run.
         if self.needs_few_nodes.load(Ordering::Relaxed) && !self.keep {
             cluster = cluster.with_few_nodes();
@@ -109,7 +114,7 @@ impl SharedCluster {
     /// Returns the file of `--kubeconfig`, or the first existing file in `KUBECONFIG`, or else
     /// `~/.kube/config`.
     fn kubeconfig(&self) -> anyhow::Result<PathBuf> {
-        if let Some(path) = &self.place.kubeconfig {
+        if let Some(path) = &self.target_args.kubeconfig {
             return Ok(path.clone());
         }
         let from_variable = env::var_os("KUBECONFIG")
@@ -129,7 +134,7 @@ impl Provider for SharedCluster {
             journal: Arc::new(Journal::begin(run_name)?),
             cluster: OnceCell::new(),
         };
-        let resources = self.state.get_or_init(|| async { resources }).await;
+        let resources = self.resources.get_or_init(|| async { resources }).await;
 
         let source = Arc::clone(&resources.source);
         let journal = Arc::clone(&resources.journal);
@@ -155,8 +160,8 @@ impl Provider for SharedCluster {
     }
 
     fn can_remove_nodes(&self) -> bool {
-        maker(&self.place) == ClusterTool::Kind
-            && self.state.get().is_some_and(|resources| !resources.source.stays())
+        cluster_tool(&self.target_args) == ClusterTool::Kind
+            && self.resources.get().is_some_and(|resources| !resources.source.stays())
     }
 
     fn needs_few_nodes(&self) {
@@ -176,7 +181,8 @@ impl Provider for SharedCluster {
     }
 
     fn replacements(&self) -> Vec<Replacement> {
-        let replaced_images = self.cluster().map(|cluster| cluster.stand_ins()).unwrap_or_default();
+        let replaced_images =
+            self.cluster().map(|cluster| cluster.replaced_images()).unwrap_or_default();
         let replacement = |image: &String| Replacement {
             image: image.clone(),
             remark: format!("{image} cannot be pulled: programs of this machine run in its place"),
@@ -197,7 +203,7 @@ impl Provider for SharedCluster {
     }
 
     async fn finish(&self) -> anyhow::Result<()> {
-        let Some(ClusterResources { source, journal, cluster }) = self.state.get() else {
+        let Some(ClusterResources { source, journal, cluster }) = self.resources.get() else {
             return Ok(());
         };
         if let Some(cluster) = cluster.get() {

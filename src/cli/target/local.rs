@@ -77,14 +77,14 @@ fn listener(events: UnboundedSender<Event>) -> image::Listener {
 }
 
 /// Starts a separate simulated cluster on this machine for each scenario.
-pub(in crate::cli) struct Local {
+pub(in crate::cli) struct LocalProvider {
     /// Resolves each image to a pulled image or to a stand-in.
     programs: Programs,
     /// The number of clusters that were started so far.
     started: AtomicUsize,
 }
 
-impl Local {
+impl LocalProvider {
     /// Sets up the images and the stand-ins. The stand-ins of the config file take precedence.
     ///
     /// # Errors
@@ -106,7 +106,7 @@ impl Local {
 }
 
 #[async_trait]
-impl Provider for Local {
+impl Provider for LocalProvider {
     async fn start(&self, name: &str, _alone: bool) -> Result<Arc<dyn Target>, TargetError> {
         // Names of scenarios need not be unique, names of clusters must be.
         let number = self.started.fetch_add(1, Ordering::Relaxed);

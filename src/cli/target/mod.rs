@@ -31,7 +31,7 @@ const TARGETS: &[(&str, &str)] =
     &[("local", ""), ("docker", "docker"), ("kind", "kind"), ("k3d", "k3d"), ("cluster", "kind")];
 
 /// The default of `--target`. Pods need Linux, so other operating systems run them in Docker.
-const DEFAULT: &str = if cfg!(target_os = "linux") { "local" } else { "docker" };
+const DEFAULT_TARGET: &str = if cfg!(target_os = "linux") { "local" } else { "docker" };
 
 /// Where to run.
 #[derive(Clone, Debug, Args)]
@@ -40,7 +40,7 @@ pub(super) struct TargetArgs {
     ///
     /// `local` is this machine, `docker` a container, `kind` and `k3d` a cluster in Docker, and
     /// `cluster` an existing cluster.
-    #[arg(long, value_name = "TARGET", default_value = DEFAULT, value_parser = parse_target, help_heading = headings::TARGET)]
+    #[arg(long, value_name = "TARGET", default_value = DEFAULT_TARGET, value_parser = parse_target, help_heading = headings::TARGET)]
     pub(super) target: String,
 
     /// Context of the existing cluster in the kubeconfig file.
@@ -129,7 +129,7 @@ pub(super) fn check(target_args: &TargetArgs) -> anyhow::Result<()> {
         }
         #[cfg(feature = "kube")]
         "kind" | "k3d" => tokio::runtime::Runtime::new()?.block_on(
-            cluster::maker(target_args)
+            cluster::cluster_tool(target_args)
                 .check(target_args.cluster_name.as_deref().unwrap_or_default()),
         ),
         _ => Ok(()),
@@ -199,7 +199,7 @@ pub(super) fn provider(
     }
     // Without the feature `kube`, these parameters have no other use.
     let _only_clusters_are_kept = (target_args, keep);
-    Ok(Arc::new(local::Local::new(config, events)?))
+    Ok(Arc::new(local::LocalProvider::new(config, events)?))
 }
 
 /// Fails if Docker's kernel cannot run pods.

@@ -130,28 +130,28 @@ pub(super) struct VerifyArgs {
     all_findings: bool,
 
     /// Try only this event, such as pod-deleted.
-    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
+    #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice_parser())]
     #[arg(help_heading = headings::SELECTION, hide_possible_values = true, long_help = events::long_help())]
     events: Vec<EventChoice>,
 
     /// Exit with 1 if a Redis loses acknowledged writes at this event.
     ///
     /// This applies whatever the manifests promise. Can be repeated.
-    #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events::event(), hide_possible_values = true)]
+    #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events::event_parser(), hide_possible_values = true)]
     #[arg(help_heading = headings::LIMITS)]
     required: Vec<Event>,
 
     /// Data set for disk-full and restart-at-capacity, such as 500MiB.
     ///
     /// Default: 90 % of maxmemory, at most 70 % of the memory limit.
-    #[arg(long, value_name = "SIZE", value_parser = size, help_heading = headings::RUN)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, help_heading = headings::RUN)]
     data_size: Option<ByteSize>,
 
     /// Memory and disk for all events that fill Redis.
     ///
     /// A larger data set is predicted from a sample. Default: 8GiB; at most a third of what is
     /// free.
-    #[arg(long, value_name = "SIZE", value_parser = size, help_heading = headings::RUN)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, help_heading = headings::RUN)]
     data_budget: Option<ByteSize>,
 
     #[command(flatten)]
@@ -180,7 +180,7 @@ pub(super) struct VerifyArgs {
 }
 
 /// Parses the value of `--data-size` or `--data-budget`.
-fn size(text: &str) -> Result<ByteSize, &'static str> {
+fn parse_size(text: &str) -> Result<ByteSize, &'static str> {
     match text.parse::<ByteSize>() {
         Ok(size) if size >= ByteSize::mib(1) => Ok(size),
         _ => Err("expected a size of at least 1MiB, such as 500MiB or 2GiB"),
@@ -189,11 +189,11 @@ fn size(text: &str) -> Result<ByteSize, &'static str> {
 
 impl VerifyArgs {
     pub(super) fn is_cargo_test(&self) -> bool {
-        self.tests().is_some()
+        self.test_filter().is_some()
     }
 
     /// Returns the filter of test names, if a `cargo test` program has started this run.
-    fn tests(&self) -> Option<TestFilter> {
+    fn test_filter(&self) -> Option<TestFilter> {
         if let Some(RunRequest::Tests(filter)) = &self.request {
             Some(filter.clone())
         } else {
@@ -229,14 +229,15 @@ impl VerifyArgs {
     }
 
     /// Returns the selection to test, including the old manifests of `--from`.
-    fn what(&self, config: &Config) -> SelectionArgs {
+    fn selection_args(&self, config: &Config) -> SelectionArgs {
         let mut selection = if self.is_cargo_test() {
             self.what.or_configured(config)
         } else {
             self.what.or_current_folder(config)
         };
         let CompareOptions { is_old_supplied: is_supplied, releases, .. } = self.comparison();
-        selection.old = self.from.clone().map(|path| OldManifests { path, is_supplied });
+        selection.old =
+            self.from.clone().map(|path| OldManifests { path, has_supplied_objects: is_supplied });
         selection.rendered = releases;
         selection.is_one_deployment = matches!(self.request, Some(RunRequest::Compare(_)));
         selection.on_build_error =
@@ -247,8 +248,8 @@ impl VerifyArgs {
 
     /// Returns the selection, and adds the applications that the config file lets run beside Redis.
     /// In a comparison, `gate` or `fix` chooses the applications.
-    fn what_runs(&self, config: &Config) -> SelectionArgs {
-        let mut selection = self.what(config);
+    fn selection_with_applications(&self, config: &Config) -> SelectionArgs {
+        let mut selection = self.selection_args(config);
         if selection.applications.is_none() && !self.is_comparison() {
             selection.applications.clone_from(&config.run_applications);
         }
@@ -260,7 +261,7 @@ impl VerifyArgs {
         if self.is_comparison() {
             return Ok(DocumentsBySystem::new());
         }
-        self.documents.read(config, &self.what(config).selection().names(config)?)
+        self.documents.read(config, &self.selection_args(config).selection().names(config)?)
     }
 
     /// Validates the flags and the config file before anything starts, and returns the selection.
@@ -269,7 +270,7 @@ impl VerifyArgs {
             serve::accept(&self.what)?;
         }
         let config = arguments.config()?;
-        let selection_args = self.what_runs(&config);
+        let selection_args = self.selection_with_applications(&config);
         selection_args.selection().check_applications()?;
 
         self.check_upgrade(&selection_args, &config)?;
@@ -327,7 +328,9 @@ impl VerifyArgs {
             )));
         }
         if self.data_size.is_some()
-            && !Event::ALL.iter().any(|event| event.uses_data_size() && self.takes(*event, config))
+            && !Event::ALL
+                .iter()
+                .any(|event| event.uses_data_size() && self.runs_event(*event, config))
         {
             return Err(CommandError::usage(
                 "--data-size needs an event that uses it: add --event restart-at-capacity or \
@@ -397,7 +400,7 @@ impl VerifyArgs {
             .build()
             .context("the asynchronous runtime does not start")?;
         let subjects = runtime.block_on(Box::pin(
-            self.what_runs(config).selection().subjects(config, temporary.path()),
+            self.selection_with_applications(config).selection().subjects(config, temporary.path()),
         ))?;
         let cases = runtime.block_on(self.cases(&subjects, config));
         runtime.block_on(Box::pin(use_cases(subjects, cases)))
@@ -489,7 +492,7 @@ impl VerifyArgs {
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
         let fingerprints = self.comparison().scenarios;
         let cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
-            let is_selected = self.takes_scenario(guarantee, scenario, config)
+            let is_selected = self.runs_scenario(guarantee, scenario, config)
                 && selection.includes_guarantee(guarantee);
             is_selected
                 && fingerprints.as_ref().is_none_or(|only| only.contains(&scenario.fingerprint()))
@@ -533,7 +536,7 @@ impl VerifyArgs {
     }
 
     /// The arguments that choose some of the scenarios, written for a shell.
-    fn selection(&self) -> impl Iterator<Item = String> {
+    fn narrowing_arguments(&self) -> impl Iterator<Item = String> {
         let tags = self.tags.iter().map(|tags| ("--tags", format!("'{tags}'")));
         let events = self.events.iter().map(|event| ("--event", event.to_string()));
         tags.chain(events).flat_map(|(name, value)| [name.to_owned(), value])
@@ -545,7 +548,7 @@ impl VerifyArgs {
     }
 
     /// Whether `--event` is absent, or includes the events that run by default.
-    fn takes_defaults(&self) -> bool {
+    fn runs_default_events(&self) -> bool {
         self.events.is_empty()
             || self
                 .events
@@ -554,22 +557,22 @@ impl VerifyArgs {
     }
 
     /// Whether the event runs. An opt-in event runs only if a flag or a limit selects it.
-    fn takes(&self, event: Event, config: &Config) -> bool {
+    fn runs_event(&self, event: Event, config: &Config) -> bool {
         let is_narrowed =
             !self.events.is_empty() || !self.what.selection().guarantee_arguments().is_empty();
         let is_named =
             is_narrowed || self.required.contains(&event) || self.limits.requires(config, event);
-        self.allows(event) && (is_named || !event.is_on_request())
+        self.allows(event) && (is_named || !event.is_opt_in())
     }
 
     /// Whether the flags select this scenario of a guarantee. A scenario's tags name its events.
-    fn takes_scenario(&self, guarantee: &str, scenario: &Scenario, config: &Config) -> bool {
+    fn runs_scenario(&self, guarantee: &str, scenario: &Scenario, config: &Config) -> bool {
         let events: Vec<Event> = scenario.tags.iter().filter_map(|tag| tag.parse().ok()).collect();
         if !is_generic(guarantee) {
-            return self.takes_defaults() || events.iter().any(|event| self.allows(*event));
+            return self.runs_default_events() || events.iter().any(|event| self.allows(*event));
         }
         if !events.is_empty() {
-            return events.iter().any(|event| self.takes(*event, config));
+            return events.iter().any(|event| self.runs_event(*event, config));
         }
 
         // A generic scenario without an event tests a use of Redis, such as a queue. It runs only

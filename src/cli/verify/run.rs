@@ -43,7 +43,7 @@ impl VerifyArgs {
     pub(in crate::cli) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let config = arguments.config()?;
         if matches!(self.request, Some(RunRequest::Serve)) {
-            return serve::run(self.what_runs(&config), &config);
+            return serve::run(self.selection_with_applications(&config), &config);
         }
         let mut verification = Verification::open(self, arguments, config)?;
         let mut selected = verification.settings.select_cases(&verification.session);
@@ -71,7 +71,7 @@ impl VerifyArgs {
     }
 
     /// The config file with the flags that override it.
-    fn configured(&self, mut config: Config) -> Config {
+    fn override_config(&self, mut config: Config) -> Config {
         config.data_size = self.data_size.or(config.data_size);
         config.data_budget = self.data_budget.or(config.data_budget);
         config.uses = self.comparison().uses.unwrap_or(config.uses);
@@ -100,7 +100,7 @@ struct VerifySettings<'a> {
     flags: &'a VerifyArgs,
     arguments: &'a CliArguments,
     config: Config,
-    what: SelectionArgs,
+    selection_args: SelectionArgs,
     split: Option<ShardSplit>,
 }
 
@@ -125,7 +125,7 @@ impl VerifySettings<'_> {
     /// Reads the manifests and features, and makes the target ready.
     fn open_session(&self) -> Result<RunSession, CommandError> {
         RunSession::open_for(
-            &self.what,
+            &self.selection_args,
             &self.config,
             |runtime, events| self.show_progress(runtime, events),
             self.flags.keep,
@@ -142,7 +142,11 @@ impl VerifySettings<'_> {
                 session.wait_for(print_predictions(subject));
             }
         }
-        if self.what.place.is_local() { None } else { Some(self.select_cases(session).cases) }
+        if self.selection_args.place.is_local() {
+            None
+        } else {
+            Some(self.select_cases(session).cases)
+        }
     }
 
     fn show_progress(
@@ -162,7 +166,8 @@ impl VerifySettings<'_> {
             self.split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
         let shard =
             self.split.as_ref().map(|split| session.wait_for(split.scope(&of_other_shards)));
-        let tests = TestPlan::select(self.flags.tests(), &self.what.place, &mut cases);
+        let tests =
+            TestPlan::select(self.flags.test_filter(), &self.selection_args.place, &mut cases);
         SelectedCases { cases, of_other_shards, shard, tests }
     }
 }
@@ -182,19 +187,22 @@ impl<'a> Verification<'a> {
         arguments: &'a CliArguments,
         config: Config,
     ) -> Result<Self, CommandError> {
-        let config = flags.configured(config);
+        let config = flags.override_config(config);
         let documents = flags.documents(&config)?;
         let settings = VerifySettings {
             flags,
             arguments,
-            what: flags.what_runs(&config),
+            selection_args: flags.selection_with_applications(&config),
             split: flags.split(&config)?,
             config,
         };
         let session = settings.open_session()?;
         let coverage = documents::coverage(&session, documents);
-        let origins =
-            if flags.is_comparison() { Vec::new() } else { session.origins(&settings.what) };
+        let origins = if flags.is_comparison() {
+            Vec::new()
+        } else {
+            session.origins(&settings.selection_args)
+        };
         Ok(Self { settings, session, coverage, origins })
     }
 
@@ -274,8 +282,8 @@ impl<'a> Verification<'a> {
     ) -> RunReport {
         let VerifySettings { flags, arguments, config, .. } = &self.settings;
         let verdict = self.verdict(results, shard);
-        let mut run_report = self.session.run(
-            &flags.what(config),
+        let mut run_report = self.session.run_report(
+            &flags.selection_args(config),
             arguments.config.as_deref(),
             self.session.clock.elapsed(),
             verdict,
@@ -286,7 +294,7 @@ impl<'a> Verification<'a> {
             flags.required.iter().copied().filter(|event| is_selected(*event)).collect();
         // `chosen_by` and `limited_by` hold the arguments of the command that repeats this run.
         run_report.chosen_by.extend(flags.documents.arguments());
-        run_report.limited_by.extend(flags.selection());
+        run_report.limited_by.extend(flags.narrowing_arguments());
         flags.limits.enforce(&mut run_report, &self.session, config, is_selected);
 
         let sizes = [("--data-size", flags.data_size), ("--data-budget", flags.data_budget)];
@@ -305,7 +313,7 @@ impl<'a> Verification<'a> {
         let are_applications_named = subjects.iter().any(|subject| subject.names_applications());
         verdict.excuse_other_applications(are_applications_named);
         if !self.settings.config.all_findings {
-            rules::fold_losses(&mut verdict);
+            rules::merge_loss_findings(&mut verdict);
         }
         for subject in subjects {
             verdict.add_untested(&subject.system.name, subject.untested());
@@ -343,7 +351,7 @@ impl<'a> Verification<'a> {
                     is_whole_run,
                 ));
             }
-            deployments.extend(session.wait_for(subject.reader(session.redactor())));
+            deployments.extend(session.wait_for(subject.trial_deployment(session.redactor())));
         }
         rules::try_advice(&deployments, &self.settings.config, run_report.verdict.findings_mut());
     }
@@ -351,7 +359,9 @@ impl<'a> Verification<'a> {
     /// Returns a remark that names the applications in the tested paths that look like queue
     /// workers, if they did not run.
     fn remark_on_workers(&self, cases: &[Case]) -> Option<String> {
-        if self.settings.what.applications.is_some() || self.settings.flags.request.is_some() {
+        if self.settings.selection_args.applications.is_some()
+            || self.settings.flags.request.is_some()
+        {
             return None;
         }
 
@@ -368,10 +378,10 @@ impl<'a> Verification<'a> {
 
     /// Returns the reason if the user asked for a measurement that the run did not make.
     fn why_unmeasured(&self, run_report: &RunReport, selected: &SelectedCases) -> Option<String> {
-        let VerifySettings { flags, what, split, .. } = &self.settings;
+        let VerifySettings { flags, selection_args: what, split, .. } = &self.settings;
         let requirements = RunRequirements {
-            limit: flags.limits.given().next().map(|(flag, _)| flag),
-            upgrade: flags.from.is_some() && flags.takes_defaults(),
+            limit_flag: flags.limits.given().next().map(|(flag, _)| flag),
+            needs_upgrade: flags.from.is_some() && flags.runs_default_events(),
             applications: match &what.applications {
                 Some(names) if flags.applications.workloads.is_some() => {
                     RequestedApplications::FromFlag(names)
@@ -381,7 +391,7 @@ impl<'a> Verification<'a> {
             },
             is_narrowed: !run_report.limited_by.is_empty(),
             has_skipped_events: !selected.tests.skipped_events.is_empty(),
-            doubt_about_shards: split.as_ref().and_then(|split| split.unread.as_deref()),
+            doubt_about_shards: split.as_ref().and_then(|split| split.unread_warning.as_deref()),
         };
         let cases = [&selected.cases[..], &selected.of_other_shards].concat();
         self.session.wait_for(requirements.why_unmeasured(

@@ -88,7 +88,7 @@ pub(crate) async fn run(
 
     let search = FixSearch {
         request,
-        options: path_arguments,
+        path_arguments,
         system_arguments,
         outside: OutsideDeployments::find(
             &deployments,
@@ -97,8 +97,8 @@ pub(crate) async fn run(
             &load_options,
         ),
         scratch: copies_folder,
-        here: current_folder.clone(),
-        loading: load_options.clone(),
+        current_folder: current_folder.clone(),
+        load_options: load_options.clone(),
     };
     let targets = deployments
         .iter()

@@ -29,15 +29,15 @@ use std::{
 /// The deployments that the user did not name, and that share files with the named ones.
 pub(super) struct OutsideDeployments {
     /// The user's current folder.
-    here: PathBuf,
+    current_folder: PathBuf,
     /// The folder for the copies of these deployments.
     scratch: PathBuf,
     /// The options for rendering these deployments. They lack the Helm values and release names of
     /// the command line, which are meant for the named charts.
-    loading: LoadOptions,
+    load_options: LoadOptions,
     readers: Vec<OutsideReader>,
     /// A migration step that warns the user, if the search for these deployments failed.
-    not_searched: Option<String>,
+    search_warning: Option<String>,
 }
 
 /// A deployment that the user did not name, and that reads a file of a named one.
@@ -58,7 +58,7 @@ pub(super) struct ProposedChange<'c> {
     pub(super) objects_before: &'c ManifestSet,
     pub(super) objects_after: &'c ManifestSet,
     /// The risks that the guard has noted for the finding's deployment.
-    pub(super) passed: &'c AcceptedRepair,
+    pub(super) accepted: &'c AcceptedRepair,
 }
 
 impl OutsideDeployments {
@@ -97,7 +97,9 @@ impl OutsideDeployments {
 
         let named_paths: BTreeSet<PathBuf> = named
             .iter()
-            .flat_map(|deployment| deployment.same.iter().chain([&deployment.candidate]))
+            .flat_map(|deployment| {
+                deployment.equivalent_overlays.iter().chain([&deployment.candidate])
+            })
             .map(|candidate| absolute(current_folder, candidate.path()))
             .collect();
         let mut readers = Vec::new();
@@ -116,11 +118,11 @@ impl OutsideDeployments {
         }
 
         Self {
-            here: current_folder.to_owned(),
+            current_folder: current_folder.to_owned(),
             scratch: scratch.join("outside"),
-            loading: load_options,
+            load_options,
             readers,
-            not_searched: search_warning,
+            search_warning,
         }
     }
 
@@ -135,10 +137,10 @@ impl OutsideDeployments {
             .edits
             .iter()
             .filter_map(Edit::file)
-            .map(|file| absolute(&self.here, file))
+            .map(|file| absolute(&self.current_folder, file))
             .collect();
 
-        let mut steps = Vec::from_iter(self.not_searched.clone());
+        let mut steps = Vec::from_iter(self.search_warning.clone());
         for reader in &self.readers {
             if !edited_files.iter().any(|file| covers(&reader.sources, file)) {
                 continue;
@@ -164,7 +166,7 @@ impl OutsideDeployments {
         change: &ProposedChange<'_>,
         config: &Config,
     ) -> Result<Result<Vec<String>, String>, CommandError> {
-        let reader_files = match reader.read_files(&self.here) {
+        let reader_files = match reader.read_files(&self.current_folder) {
             Ok(tree) => tree,
             Err(error) => return Ok(Err(format!("{error:#}"))),
         };
@@ -190,9 +192,9 @@ impl OutsideDeployments {
         reader_files: &FileTree,
         named_files: &FileTree,
     ) -> Result<DiscoveredDeployment, CommandError> {
-        reader_files.copy_to(&self.scratch, &self.here)?;
-        let folder = named_files.copy_to(&self.scratch, &self.here)?;
-        Ok(candidate.load(&self.loading.rooted_at(&folder)).await)
+        reader_files.copy_to(&self.scratch, &self.current_folder)?;
+        let folder = named_files.copy_to(&self.scratch, &self.current_folder)?;
+        Ok(candidate.load(&self.load_options.rooted_at(&folder)).await)
     }
 }
 
@@ -253,10 +255,12 @@ fn judge_objects(
         }
     }
 
-    let of_named = change.passed;
+    let of_named = change.accepted;
     let mut steps = accepted.risks;
-    steps.extend(accepted.other_data);
-    steps.retain(|step| !of_named.risks.contains(step) && !of_named.other_data.contains(step));
+    steps.extend(accepted.initial_data_changes);
+    steps.retain(|step| {
+        !of_named.risks.contains(step) && !of_named.initial_data_changes.contains(step)
+    });
     Ok(steps)
 }
 

@@ -50,13 +50,13 @@ const NEW_COPY: &str = "new";
 pub(super) struct FixSearch<'a> {
     pub(super) request: &'a FixRequest<'a>,
     /// The user's current folder.
-    pub(super) here: PathBuf,
+    pub(super) current_folder: PathBuf,
     /// The folder for the copies.
     pub(super) scratch: PathBuf,
-    pub(super) loading: LoadOptions,
+    pub(super) load_options: LoadOptions,
     pub(super) outside: OutsideDeployments,
     /// The arguments of `verify` that name files and where it runs.
-    pub(super) options: Vec<String>,
+    pub(super) path_arguments: Vec<String>,
     /// The arguments of `verify` that test the system's guarantees, if a system was named.
     pub(super) system_arguments: Option<Vec<String>>,
 }
@@ -66,12 +66,12 @@ pub(super) struct FixSearch<'a> {
 pub(super) struct FixTarget {
     candidate: DeploymentCandidate,
     /// Other kustomize overlays that render the same Redis so far, and need no run of their own.
-    same: Vec<DeploymentCandidate>,
+    equivalent_overlays: Vec<DeploymentCandidate>,
     /// The files and folders that the deployment is made from.
     sources: BTreeSet<PathBuf>,
     limits: VerifyLimits,
     /// The reason, if no part of the deployment can run.
-    untested: Option<String>,
+    untested_reason: Option<String>,
     /// The results before its findings were fixed.
     initial: FixTrial,
     /// The results with the fixes so far.
@@ -141,7 +141,7 @@ struct RepairCheckpoint {
 /// A proposed change, with the folders that hold the files before and after it.
 struct ChangeUnderTest<'c> {
     /// The index of the deployment that has the failure.
-    owner: usize,
+    owner_index: usize,
     failure: &'c Reported,
     edits: &'c [Edit],
     edited_tree: &'c FileTree,
@@ -153,7 +153,7 @@ struct ChangeUnderTest<'c> {
 struct GuardedChange {
     before: ManifestSet,
     after: ManifestSet,
-    passed: AcceptedRepair,
+    accepted: AcceptedRepair,
 }
 
 /// A change that helped.
@@ -206,8 +206,11 @@ impl FixSearch<'_> {
         }
 
         let results = [(before.verdict, before.ending), (after.verdict, after.ending)];
-        let diff = original.diff(&tree, &self.here, &redactor);
-        Ok((tree, FixReport { fixes, unfixed, dropped, diff, results, written: Vec::new() }))
+        let diff = original.diff(&tree, &self.current_folder, &redactor);
+        Ok((
+            tree,
+            FixReport { fixes, unfixed, not_fixed: dropped, diff, results, written: Vec::new() },
+        ))
     }
 
     async fn search(
@@ -246,10 +249,10 @@ impl FixSearch<'_> {
             BuildOutcome::Blocked { reason } => {
                 target.latest = FixTrial::without_run(Exit::Violated, reason.clone());
                 target.initial = target.latest.clone();
-                target.untested = Some(reason);
+                target.untested_reason = Some(reason);
             }
             BuildOutcome::Finished { repaired_error } => {
-                target.latest = match target.untested.clone() {
+                target.latest = match target.untested_reason.clone() {
                     Some(reason) => FixTrial::without_run(Exit::Undecided, reason),
                     None => self.verify_with_all_events(&target, &progress.tree).await?,
                 };
@@ -272,7 +275,7 @@ impl FixSearch<'_> {
         let mut repaired_error = None;
         loop {
             let copy = self.copy(&progress.tree, OLD_COPY)?;
-            let Err(error) = target.load(&copy, &self.loading).await else { break };
+            let Err(error) = target.load(&copy, &self.load_options).await else { break };
             let Some(repair) = BuildRepair::for_error(&error, &BaseFolder::at(&copy)) else {
                 break;
             };
@@ -281,7 +284,9 @@ impl FixSearch<'_> {
                 let reason = format!("{error}. {change} {}", repair.risk.unwrap_or_default());
                 return Ok(BuildOutcome::Blocked { reason });
             }
-            let Ok(edited) = progress.tree.edited(&self.here, &repair.edits) else { break };
+            let Ok(edited) = progress.tree.edited(&self.current_folder, &repair.edits) else {
+                break;
+            };
 
             let finding = target.finding_for_build_error(&error);
             let migration = Vec::from_iter(repair.risk.map(str::to_owned));
@@ -297,7 +302,7 @@ impl FixSearch<'_> {
             }
 
             progress.tree = edited;
-            target.untested = None;
+            target.untested_reason = None;
             repaired_error.get_or_insert(error.to_string());
         }
         Ok(BuildOutcome::Finished { repaired_error })
@@ -358,12 +363,13 @@ impl FixSearch<'_> {
         progress: &mut SearchProgress,
     ) -> Result<bool, CommandError> {
         let copy = self.copy(&progress.tree, OLD_COPY)?;
-        let Ok((manifests, releases)) = progress.targets[index].load(&copy, &self.loading).await
+        let Ok((manifests, releases)) =
+            progress.targets[index].load(&copy, &self.load_options).await
         else {
             return Ok(false);
         };
         progress.redactor.objects(manifests.objects.iter().map(|object| &object.json));
-        manifests.teach_names(&progress.redactor);
+        manifests.register_names(&progress.redactor);
 
         let edits = rules::repair(&manifests, &releases, &failure.finding, &BaseFolder::at(&copy))
             .await
@@ -382,7 +388,7 @@ impl FixSearch<'_> {
             Ok(proven) => proven,
             Err(reason) => {
                 self.show(&format!("the change for {id} is dropped: {reason}"));
-                let diff = progress.tree.diff(&edited, &self.here, &progress.redactor);
+                let diff = progress.tree.diff(&edited, &self.current_folder, &progress.redactor);
                 progress.dropped.push(NotFixed { id, subject, reason, diff });
                 return Ok(false);
             }
@@ -408,7 +414,7 @@ impl FixSearch<'_> {
 
     /// Returns the edited tree, or the reason why the edits cannot be used.
     fn apply_edits(&self, tree: &FileTree, edits: &[Edit]) -> Result<FileTree, String> {
-        let edited = tree.edited(&self.here, edits)?;
+        let edited = tree.edited(&self.current_folder, edits)?;
         // This placeholder replaces the unset passwords of a Compose file, and must not be written.
         if edited.contains_text(STAND_IN_PASSWORD) {
             return Err("it takes a password that the files do not hold".into());
@@ -430,7 +436,7 @@ impl FixSearch<'_> {
         let old_copy = self.copy(&progress.tree, OLD_COPY)?;
         let new_copy = self.copy(edited_tree, NEW_COPY)?;
         let change =
-            ChangeUnderTest { owner: owner_index, failure, edits, edited_tree, old_copy, new_copy };
+            ChangeUnderTest { owner_index, failure, edits, edited_tree, old_copy, new_copy };
 
         let mut proven = ProvenChange::default();
         if let Err(reason) =
@@ -460,12 +466,12 @@ impl FixSearch<'_> {
         proven: &mut ProvenChange,
     ) -> Result<Result<(), String>, CommandError> {
         let target = &progress.targets[index];
-        let has_the_failure = index == change.owner;
-        let GuardedChange { before, after, passed: accepted } =
-            match self.apply_guard(target, change).await {
-                Ok(guarded) => guarded,
-                Err(reason) => return Ok(Err(reason)),
-            };
+        let has_the_failure = index == change.owner_index;
+        let GuardedChange { before, after, accepted } = match self.apply_guard(target, change).await
+        {
+            Ok(guarded) => guarded,
+            Err(reason) => return Ok(Err(reason)),
+        };
 
         if has_the_failure {
             let for_outside = ProposedChange {
@@ -475,7 +481,7 @@ impl FixSearch<'_> {
                 files_after: change.edited_tree,
                 objects_before: &before,
                 objects_after: &after,
-                passed: &accepted,
+                accepted: &accepted,
             };
             match Box::pin(self.outside.judge(&for_outside, &self.request.config)).await? {
                 Ok(steps) => proven.migration = steps,
@@ -518,16 +524,16 @@ impl FixSearch<'_> {
         target: &FixTarget,
         change: &ChangeUnderTest<'_>,
     ) -> Result<GuardedChange, String> {
-        let old = target.load(&change.old_copy, &self.loading).await;
-        let new = target.load(&change.new_copy, &self.loading).await;
-        if let Some(reason) = &target.untested {
+        let old = target.load(&change.old_copy, &self.load_options).await;
+        let new = target.load(&change.new_copy, &self.load_options).await;
+        if let Some(reason) = &target.untested_reason {
             return Err(reason.clone());
         }
 
         let (before, _) = old.map_err(|error| error.to_string())?;
         let (after, _) = new.map_err(|error| error.to_string())?;
         let accepted = guard::judge(&before, &after, &change.failure.finding.subject)?;
-        Ok(GuardedChange { before, after, passed: accepted })
+        Ok(GuardedChange { before, after, accepted })
     }
 
     /// Returns a new target for each overlay that gave the same Redis as another one before the
@@ -536,15 +542,21 @@ impl FixSearch<'_> {
         &self,
         progress: &mut SearchProgress,
     ) -> Result<Vec<FixTarget>, CommandError> {
-        let load_options = self.loading.rooted_at(&self.copy(&progress.tree, OLD_COPY)?);
+        let load_options = self.load_options.rooted_at(&self.copy(&progress.tree, OLD_COPY)?);
         let mut diverged = Vec::new();
-        for target in progress.targets.iter_mut().filter(|target| !target.same.is_empty()) {
+        for target in
+            progress.targets.iter_mut().filter(|target| !target.equivalent_overlays.is_empty())
+        {
             let deployment = target.candidate.load(&load_options).await;
-            for candidate in std::mem::take(&mut target.same) {
+            for candidate in std::mem::take(&mut target.equivalent_overlays) {
                 if candidate.load(&load_options).await.has_same_redis(&deployment) {
-                    target.same.push(candidate);
+                    target.equivalent_overlays.push(candidate);
                 } else {
-                    diverged.push(FixTarget { candidate, same: Vec::new(), ..target.clone() });
+                    diverged.push(FixTarget {
+                        candidate,
+                        equivalent_overlays: Vec::new(),
+                        ..target.clone()
+                    });
                 }
             }
         }
@@ -559,7 +571,7 @@ impl FixSearch<'_> {
         progress: &SearchProgress,
     ) -> Result<GuaranteeEndings, CommandError> {
         self.show("testing the guarantees");
-        let trust = &self.loading.trust;
+        let trust = &self.load_options.trust;
 
         let initial = progress.targets.iter().map(|target| target.initial.clone()).collect();
         let mut before = FixTrial::merge(initial).ending;
@@ -598,12 +610,16 @@ impl FixSearch<'_> {
             Some(events) => events.iter().map(|event| format!("--event={event}")).collect(),
             None => self.request.events.iter().map(|event| format!("--event={event}")).collect(),
         };
-        let arguments =
-            [self.options.clone(), target.limits.arguments(), event_flags, target.arguments()]
-                .concat();
+        let arguments = [
+            self.path_arguments.clone(),
+            target.limits.arguments(),
+            event_flags,
+            target.arguments(),
+        ]
+        .concat();
 
         let trial =
-            FixTrial::run(&self.loading.trust, folder, CompareOptions::default(), &arguments)
+            FixTrial::run(&self.load_options.trust, folder, CompareOptions::default(), &arguments)
                 .await?;
         Ok(FixTrial { is_partial: events.is_some(), ..trial })
     }
@@ -622,17 +638,17 @@ impl FixSearch<'_> {
 
         let upgrade =
             ["--event=upgrade".into(), format!("--from={}", normalize_path(&old_file).display())];
-        let arguments = [&self.options[..], &upgrade, &target.arguments()].concat();
+        let arguments = [&self.path_arguments[..], &upgrade, &target.arguments()].concat();
         let comparison = CompareOptions {
-            is_old_supplied: !target.candidate.with.is_empty(),
+            is_old_supplied: !target.candidate.supporting_files.is_empty(),
             ..CompareOptions::default()
         };
-        FixTrial::run(&self.loading.trust, new_copy, comparison, &arguments).await
+        FixTrial::run(&self.load_options.trust, new_copy, comparison, &arguments).await
     }
 
     /// Writes a tree into the scratch folder `name`, and returns the copy of the current folder.
     fn copy(&self, tree: &FileTree, name: &str) -> Result<PathBuf, CommandError> {
-        Ok(tree.copy_to(&self.scratch.join(name), &self.here)?)
+        Ok(tree.copy_to(&self.scratch.join(name), &self.current_folder)?)
     }
 
     fn show(&self, message: &str) {
@@ -647,7 +663,7 @@ impl FixTarget {
         options: &LoadOptions,
     ) -> Self {
         let paths: Vec<&Path> = deployment
-            .same
+            .equivalent_overlays
             .iter()
             .chain([&deployment.candidate])
             .map(DeploymentCandidate::path)
@@ -659,10 +675,10 @@ impl FixTarget {
 
         Self {
             candidate: deployment.candidate.clone(),
-            same: deployment.same.clone(),
+            equivalent_overlays: deployment.equivalent_overlays.clone(),
             sources: deployment.sources(options),
             limits: request.limits_for(&paths),
-            untested: first_untested.map(|untested| {
+            untested_reason: first_untested.map(|untested| {
                 format!("{} was not tested: {}", untested.subject, untested.reason)
             }),
             initial: FixTrial::without_run(Exit::Undecided, String::new()),
@@ -676,7 +692,7 @@ impl FixTarget {
 
     /// Returns the arguments that name this deployment to `verify`.
     fn arguments(&self) -> Vec<String> {
-        let DeploymentCandidate { with, paths, .. } = &self.candidate;
+        let DeploymentCandidate { supporting_files: with, paths, .. } = &self.candidate;
         let with_flags = with.iter().map(|file| format!("--with={}", path_argument(file)));
         with_flags.chain(paths.iter().map(|path| path_argument(path))).collect()
     }
@@ -797,7 +813,8 @@ impl ProvenChange {
     /// shown to be needed.
     fn add_steps(&mut self, accepted: AcceptedRepair, rollout_steps: Vec<String>) {
         // A rollout that lost data has the more exact steps.
-        let data_steps = if rollout_steps.is_empty() { accepted.other_data } else { rollout_steps };
+        let data_steps =
+            if rollout_steps.is_empty() { accepted.initial_data_changes } else { rollout_steps };
         for step in accepted.risks.into_iter().chain(data_steps) {
             push_new(&mut self.migration, step);
         }

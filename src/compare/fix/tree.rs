@@ -178,8 +178,8 @@ impl FileTree {
 impl ChangedFile<'_> {
     fn diff(&self, current_folder: &Path, redactor: &Redactor) -> String {
         let name = relative(current_folder, self.path).display().to_string();
-        let old = redactor.source(&String::from_utf8_lossy(self.old));
-        let new = redactor.source(&String::from_utf8_lossy(self.new));
+        let old = redactor.redact_source(&String::from_utf8_lossy(self.old));
+        let new = redactor.redact_source(&String::from_utf8_lossy(self.new));
         TextDiff::from_lines(&old, &new)
             .unified_diff()
             .header(&format!("a/{name}"), &format!("b/{name}"))

@@ -74,7 +74,7 @@ impl FixTrial {
             return Err(CommandError::interrupted());
         }
         let Some((results, reason)) = output.results else {
-            return Err(CommandError { exit, error: anyhow::anyhow!(output.failure()) });
+            return Err(CommandError { exit, error: anyhow::anyhow!(output.explain_failure()) });
         };
 
         let mut scenarios = results.scenarios;
@@ -123,13 +123,13 @@ impl FixTrial {
         let mut causes = Vec::new();
         for redis in self.verdict.survivals() {
             for (event, result) in &redis.results {
-                if !result.worst.loses() {
+                if !result.worst.fails_requirement() {
                     continue;
                 }
                 let breaks_a_limit =
                     result.findings.iter().any(|&index| is_broken_limit(&findings[index].finding));
                 if required.contains(event) || breaks_a_limit {
-                    causes.extend(result.explained_by(findings));
+                    causes.extend(result.relevant_finding_indices(findings));
                 }
             }
         }
@@ -185,7 +185,7 @@ impl FixTrial {
     /// Whether a scenario is broken, or the run has neither a verdict nor an acknowledged write.
     fn is_inconclusive(&self) -> bool {
         let has_verdict = matches!(self.ending.exit, Exit::Conformant | Exit::Violated);
-        let has_writes = self.verdict.events().any(|(_, result)| result.acknowledged > 0);
+        let has_writes = self.verdict.event_results().any(|(_, result)| result.acknowledged > 0);
         let mut scenarios = self.verdict.scenarios.iter();
         let is_broken = scenarios.any(|scenario| scenario.outcome.standing() == Standing::Broken);
         is_broken || !(has_verdict || has_writes)
@@ -193,14 +193,14 @@ impl FixTrial {
 
     /// Whether the scenario of an event is violated. `event_name` is as in reports: `pod deleted`.
     fn has_failed_at(&self, event_name: &str) -> bool {
-        self.verdict.events().any(|(scenario, result)| {
+        self.verdict.event_results().any(|(scenario, result)| {
             result.event.words() == event_name && scenario.outcome.standing() == Standing::Violated
         })
     }
 
     /// Returns the events that ran.
     pub(super) fn events(&self) -> BTreeSet<Event> {
-        self.verdict.events().map(|(_, result)| result.event).collect()
+        self.verdict.event_results().map(|(_, result)| result.event).collect()
     }
 
     /// Returns the verdict without the events that `other` has left out, if that trial is partial.
@@ -287,10 +287,10 @@ impl FixTrial {
     /// Whether this trial of the upgrade has results, and each Redis with data came through safely.
     fn shows_that_data_is_kept(&self) -> bool {
         // An upgrade that was not tried shows nothing.
-        let has_results = self.verdict.events().next().is_some()
+        let has_results = self.verdict.event_results().next().is_some()
             || self.verdict.scenarios.iter().any(ScenarioResult::has_no_data_to_keep);
         let mut with_data =
-            self.verdict.events().filter(|(scenario, _)| !scenario.has_no_data_to_keep());
+            self.verdict.event_results().filter(|(scenario, _)| !scenario.has_no_data_to_keep());
         has_results && with_data.all(|(_, result)| is_safe_upgrade(result))
     }
 }
@@ -315,7 +315,7 @@ fn is_broken_limit(finding: &Finding) -> bool {
 /// Whether a finding is predicted for an event that is required or that runs by default, and the
 /// user has not accepted it.
 fn is_open_prediction(finding: &Finding, required: &[Event]) -> bool {
-    let is_relevant = |event: &Event| required.contains(event) || !event.is_on_request();
+    let is_relevant = |event: &Event| required.contains(event) || !event.is_opt_in();
     finding.accepted.is_none()
         && finding.basis == Basis::Predicted
         && finding.events.iter().any(is_relevant)
@@ -341,7 +341,7 @@ fn is_safe_upgrade(result: &Survival) -> bool {
         details.purpose.as_ref().is_some_and(|purpose| purpose.origin == UseOrigin::Stated);
     let may_lose_data = details.may_lose_data && is_use_stated;
 
-    let keeps_needed_data = !result.loses() || may_lose_data;
+    let keeps_needed_data = !result.fails_requirement() || may_lose_data;
     result.acknowledged > 0 && keeps_needed_data && !result.stays_down()
 }
 

@@ -5,7 +5,7 @@
 
 use super::request::GateRequest;
 use crate::{
-    base::trust::REMEDY, config_file::Config, scenario::problem::CommandError,
+    base::trust::TRUST_CHANGE_HINT, config_file::Config, scenario::problem::CommandError,
     verdicts::change::Changes,
 };
 
@@ -23,7 +23,7 @@ pub(super) fn choose(
 
         if is_changed && !request.trust_change {
             changes.undecided.push(format!(
-                "the change to `run-applications` in the config file was not used; {REMEDY}"
+                "the change to `run-applications` in the config file was not used; {TRUST_CHANGE_HINT}"
             ));
         }
         let chosen = if is_changed && request.trust_change { new } else { old };

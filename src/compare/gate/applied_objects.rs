@@ -35,7 +35,7 @@ pub(super) struct AppliedObjects {
     positions: HashMap<ObjectKey, usize>,
     /// The PersistentVolumeClaims and Namespaces in folders that are applied but were not rendered,
     /// as their files write them.
-    written: HashMap<ObjectKey, Object>,
+    unrendered_objects: HashMap<ObjectKey, Object>,
     /// The objects of each rendered release.
     owned: Vec<OwnedObjects>,
     /// Every release that this version declares, whether it was rendered or not.
@@ -43,15 +43,15 @@ pub(super) struct AppliedObjects {
 }
 
 struct DeclaredRelease {
-    listed: ReleaseSummary,
+    summary: ReleaseSummary,
     /// The files that the release applies. Empty unless it applies a folder.
     files: BTreeSet<PathBuf>,
 }
 
 impl DeclaredRelease {
     /// Whether this release applies the declaration of the `other`, and not the other way round.
-    fn is_above(&self, other: &Self) -> bool {
-        self.files.contains(&*other.listed.file) && !other.files.contains(&*self.listed.file)
+    fn is_parent_of(&self, other: &Self) -> bool {
+        self.files.contains(&*other.summary.file) && !other.files.contains(&*self.summary.file)
     }
 }
 
@@ -68,7 +68,7 @@ impl AppliedObjects {
             } else {
                 BTreeSet::new()
             };
-            declared.push(DeclaredRelease { listed: summary.clone(), files });
+            declared.push(DeclaredRelease { summary: summary.clone(), files });
         }
 
         let mut unrendered: BTreeSet<PathBuf> =
@@ -82,7 +82,7 @@ impl AppliedObjects {
 
         let positions =
             set.objects.iter().enumerate().map(|(index, object)| (object.key(), index)).collect();
-        Self { set: Arc::clone(set), positions, written: unrendered_objects, owned, declared }
+        Self { set: Arc::clone(set), positions, unrendered_objects, owned, declared }
     }
 
     /// Finds an object. It also looks in the namespace `default`, because a declaration or an
@@ -98,13 +98,13 @@ impl AppliedObjects {
         {
             return Some(&self.set.objects[*position]);
         }
-        self.written.get(key).or_else(|| self.written.get(&in_default))
+        self.unrendered_objects.get(key).or_else(|| self.unrendered_objects.get(&in_default))
     }
 
     /// Returns the PersistentVolumeClaims and Namespaces, whether they were rendered or not.
     pub(super) fn data_holders(&self) -> impl Iterator<Item = &Object> {
         let rendered = self.set.objects.iter().filter(|object| holds_data(object));
-        rendered.chain(self.written.values())
+        rendered.chain(self.unrendered_objects.values())
     }
 
     /// Returns the releases that apply an object. If none has rendered it, these are the innermost
@@ -122,8 +122,8 @@ impl AppliedObjects {
             self.declared.iter().filter(|release| release.files.contains(file)).collect();
         let mut innermost = Vec::new();
         for &release in &with_file {
-            if !with_file.iter().any(|other| release.is_above(other)) {
-                innermost.push(&release.listed.owner);
+            if !with_file.iter().any(|other| release.is_parent_of(other)) {
+                innermost.push(&release.summary.owner);
             }
         }
         innermost
@@ -197,7 +197,7 @@ impl AppliedObjects {
 
     /// Finds the release of this version that is the same as an `owner` of the other version.
     fn same_release(&self, owner: &OwningRelease) -> Option<&OwningRelease> {
-        let owners = || self.declared.iter().map(|release| &release.listed.owner);
+        let owners = || self.declared.iter().map(|release| &release.summary.owner);
         let equal = owners().find(|candidate| *candidate == owner);
         equal.or_else(|| owners().find(|candidate| candidate.is_same_declaration(owner)))
     }
@@ -232,7 +232,7 @@ fn files_of_unrendered(
     let mut files = Vec::new();
     for release in declared {
         let is_rendered =
-            owned.iter().any(|owned| owned.owner.is_same_declaration(&release.listed.owner))
+            owned.iter().any(|owned| owned.owner.is_same_declaration(&release.summary.owner))
                 || release.files.iter().any(|file| rendered_files.contains(file));
         if !is_rendered {
             files.extend(release.files.iter().cloned());
@@ -243,7 +243,7 @@ fn files_of_unrendered(
 
 /// Returns the claims and namespaces that a file writes.
 fn data_holders_in(file: &Path, version: &VersionCheckout) -> Vec<Object> {
-    if !is_manifest_name(file) || !version.trust.is_inside(file) {
+    if !is_manifest_name(file) || !version.trust.is_inside_repository(file) {
         return Vec::new();
     }
 

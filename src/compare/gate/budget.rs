@@ -24,24 +24,24 @@ pub(super) struct PodShare<'b> {
 /// The pods that one run could use. They count in [`PodBudget::demand`] until this is dropped.
 struct PodDemand<'b> {
     /// The demand of all runs, including this one.
-    sum: &'b Cell<usize>,
+    of_all_runs: &'b Cell<usize>,
     pods: usize,
 }
 
 impl<'b> PodDemand<'b> {
     fn add(sum: &'b Cell<usize>, pods: usize) -> Self {
         sum.set(sum.get() + pods);
-        Self { sum, pods }
+        Self { of_all_runs: sum, pods }
     }
 
     fn of_other_runs(&self) -> usize {
-        self.sum.get() - self.pods
+        self.of_all_runs.get() - self.pods
     }
 }
 
 impl Drop for PodDemand<'_> {
     fn drop(&mut self) {
-        self.sum.set(self.of_other_runs());
+        self.of_all_runs.set(self.of_other_runs());
     }
 }
 

@@ -102,7 +102,7 @@ pub(super) async fn add_variants(
 fn bare_charts([before, after]: &[ComparedSide<'_>; 2]) -> Vec<BareChart> {
     let mut charts = Vec::new();
     for (name, candidate) in &after.survey.candidates {
-        if let Some(folder) = candidate.bare_chart(&after.listing)
+        if let Some(folder) = candidate.bare_chart(&after.listing_options)
             && before.survey.candidates.contains_key(name)
         {
             charts.push(BareChart { name: name.clone(), folder });
@@ -135,7 +135,7 @@ async fn render_variant(
         if which_side == Side::Change {
             // The change is not trusted, but it may use whatever rendering the base has just used.
             let [before, after] = &mut *sides;
-            after.version.trust.admit_as(&before.version.trust);
+            after.version.trust.allow_what_was_used_by(&before.version.trust);
         }
         let side = &sides[which_side];
         if values_file.is_some_and(|file| !side.version.folder.join(file).exists()) {
@@ -147,7 +147,7 @@ async fn render_variant(
         selection.values.extend(values_file.map(Path::to_owned));
         let Ok(mut state) = render_state(side, name, &selection).await else { return Ok(None) };
         if let Some(state) = &mut state {
-            state.switches = set_values.to_vec();
+            state.set_arguments = set_values.to_vec();
             state.values = values_file.map(Path::to_owned);
             state.needs_arguments = true;
         }
@@ -213,7 +213,7 @@ async fn turn_redis_on(
 
 /// Returns the workloads that run Redis in either version.
 fn redis_workloads(set: &ComparedSet) -> BTreeSet<String> {
-    set.states.iter().flatten().flat_map(|state| state.redis.clone()).collect()
+    set.states.iter().flatten().flat_map(|state| state.redis_workloads.clone()).collect()
 }
 
 /// For each template with a Redis that rendered nothing, returns the keys of the values in its
@@ -336,7 +336,7 @@ fn unnamed_values_files(
 /// Returns the charts and values files of the releases, and the paths of the deployments, relative
 /// to the top of the repository.
 fn files_in_use(side: &ComparedSide<'_>) -> BTreeSet<PathBuf> {
-    let of_releases = side.releases().flat_map(|(_, releases)| releases.used.iter().cloned());
+    let of_releases = side.releases().flat_map(|(_, releases)| releases.used_paths.iter().cloned());
     let of_candidates =
         side.survey.candidates.values().map(|candidate| candidate.path().to_owned());
     of_releases.chain(of_candidates).filter_map(|path| side.version.in_repository(&path)).collect()

@@ -10,7 +10,7 @@
 //! start beside Redis.
 
 use super::{
-    diff::{objects_in, reads},
+    diff::{objects_in, overlaps_path},
     request::GateRequest,
     set::ComparedSet,
     version::{Side, VersionCheckout},
@@ -149,7 +149,7 @@ impl UnusedConfigs {
 
         for file in &self.files {
             let mut paths = versions.iter().flat_map(|version| files_of_systems(version, file));
-            if !paths.any(|path| reads(&touched, &path)) {
+            if !paths.any(|path| overlaps_path(&touched, &path)) {
                 continue;
             }
 
@@ -276,7 +276,7 @@ fn repair_base_config(
     // An entry that the base already has must not count as written for this change.
     valid.entry("accept").or_insert_with(|| acceptances_in(&broken_text, new));
     write_config(file, &valid.into())?;
-    comparison.leave_out(format!(
+    comparison.note_untested(format!(
         "{} has an error before the change, so only its valid keys were compared",
         request.config_file().display()
     ));

@@ -114,7 +114,7 @@ fn missing_from<'o>(objects: &'o [Object], others: &[Object]) -> impl Iterator<I
 }
 
 /// Whether one of the `sources` is `path`, contains it, or is within it.
-pub(super) fn reads(sources: &BTreeSet<PathBuf>, path: &Path) -> bool {
+pub(super) fn overlaps_path(sources: &BTreeSet<PathBuf>, path: &Path) -> bool {
     if path.ancestors().any(|ancestor| sources.contains(ancestor)) {
         return true;
     }

@@ -141,8 +141,9 @@ impl SystemForm<'_> {
 
             match self.render_state(side, &selection).await {
                 Ok(state) => {
-                    let form =
-                        state.map(|state| state.into_form(&set.name, selection.for_path_events()));
+                    let form = state.map(|state| {
+                        state.into_system_manifests(&set.name, selection.for_path_events())
+                    });
                     set.set_state(side.version.side, form);
                 }
                 Err(problem) if is_base => {
@@ -151,7 +152,7 @@ impl SystemForm<'_> {
                     set.gaps[Side::Base].push(gap);
                 }
                 Err(problem) if is_declared && set.states[Side::Base].is_some() => {
-                    return Err(side.version.reworded(&problem));
+                    return Err(side.version.without_temporary_paths(&problem));
                 }
                 // The guarantees of the system report this error.
                 Err(_) => return Ok(None),
@@ -216,7 +217,8 @@ impl SystemForm<'_> {
         side: &ComparedSide<'_>,
         selection: &Selection,
     ) -> Result<Option<DeploymentState>, CommandError> {
-        let candidate = DeploymentCandidate::from_paths(&selection.manifests, &side.listing);
+        let candidate =
+            DeploymentCandidate::from_paths(&selection.manifests, &side.listing_options);
         let rendered = match self.already_rendered(side).await {
             Some(rendered) => rendered,
             None => render(side, selection, &candidate).await?,

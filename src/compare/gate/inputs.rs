@@ -8,10 +8,10 @@
 use super::{digest::digest, runbook::ShellFiles, version::VersionCheckout};
 use crate::{
     manifest::{
-        LoadOptions, compose, folders_near, home_under,
+        LoadOptions, compose, folders_near,
         inputs::{InputGraph, files_below},
         inventory::DeploymentCandidate,
-        is_manifest_name, normalize_path, significant_content,
+        is_manifest_name, kustomize_root_under, normalize_path, significant_content,
     },
     plan::spec::Property,
     scenario::{
@@ -39,13 +39,14 @@ pub(super) fn file_digests(
     shell_files: &ShellFiles,
 ) -> FileDigests {
     let is_readable = |file: &Path| file.is_file() && subject.options.trust.admits_path(file);
-    let portable_path = |file: &Path| version.portable(&normalize_path(file)).to_owned();
+    let portable_path =
+        |file: &Path| version.without_temporary_folder(&normalize_path(file)).to_owned();
     let mut digests = FileDigests::new();
 
     let mut indirect_files = files_beside_manifests(subject, version);
     indirect_files.extend(shell_files.required.union(&shell_files.possible).cloned());
     for file in indirect_files {
-        if version.trust.is_inside(&file) && is_readable(&file) {
+        if version.trust.is_inside_repository(&file) && is_readable(&file) {
             // Comments are ignored only in manifests. In a runbook, a comment marks the code block
             // that a step runs.
             let content = if is_manifest_name(&file) {
@@ -126,7 +127,8 @@ fn files_beside_manifests(subject: &Subject, version: &VersionCheckout) -> Vec<P
     }
 
     // The home of a kustomization is the folder that also holds those that it builds on.
-    let files_in_tree = || files_below(&home_under(&tree, version.root()), version.root());
+    let files_in_tree =
+        || files_below(&kustomize_root_under(&tree, version.root()), version.root());
     if has_step_with(subject, Property::RunsRunbook) {
         // A runbook may use any file of the tree.
         files.extend(nearby_folders.first().map(|folder| folder.join("README.md")));

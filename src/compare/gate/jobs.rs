@@ -78,7 +78,7 @@ fn event_jobs(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<GateJob> {
         GateJob { kind: JobKind::Events, events: request.events.to_vec(), scenarios: None };
 
     let extra_events: Vec<EventChoice> = set
-        .touched_events()
+        .affected_optional_events()
         .into_iter()
         .filter(|event| !is_chosen(*event, request.events))
         .map(EventChoice::One)
@@ -122,7 +122,7 @@ fn scenario_jobs(
     for (scenario, kind) in kind_by_scenario {
         if edited_scenarios.contains(&scenario) {
             by_kind.entry(kind_of_edited.unwrap_or(kind)).or_default().insert(scenario);
-        } else if set.has_other_content() {
+        } else if set.content_differs() {
             by_kind.entry(kind).or_default().insert(scenario);
         }
     }

@@ -34,7 +34,7 @@ use crate::{
         Outcome, Reported, Standing, Verdict,
         change::{Change, Changes, Found, GuaranteeRuns, Turn},
         finding::{Finding, GuaranteeGap, Severity},
-        rule_ids::{WAY_CLOSED, WORKLOAD_NOT_RESTARTED},
+        rule_ids::{ROUTE_CLOSED, WORKLOAD_NOT_RESTARTED},
         survival::Survival,
     },
 };
@@ -74,20 +74,26 @@ impl<'j> ChangeJudge<'j> {
     /// Whether `--guarantee` excludes the set. That flag selects Rules of a system, and so leaves
     /// out the sets for the system's events.
     fn is_deselected(&self, set: &ComparedSet) -> bool {
-        let is_for_events_of_system = set.states.iter().flatten().any(|state| state.form.is_some());
+        let is_for_events_of_system =
+            set.states.iter().flatten().any(|state| state.system_flags.is_some());
         is_for_events_of_system && !self.request.selection.guarantees.is_empty()
     }
 
     /// Judges these results by themselves, apart from those of other jobs and sets.
     pub(super) fn judge_alone(&self, set: &ComparedSet, set_results: &SetResults) -> Changes {
         let mut changes = Changes::default();
-        self.add(set, set_results, &mut changes);
+        self.add_results(set, set_results, &mut changes);
         changes.accept(|id, path| accepted_reason(self.configs, id, path));
         changes
     }
 
     /// Adds the results of some or all jobs of a set.
-    pub(super) fn add(&self, set: &ComparedSet, set_results: &SetResults, changes: &mut Changes) {
+    pub(super) fn add_results(
+        &self,
+        set: &ComparedSet,
+        set_results: &SetResults,
+        changes: &mut Changes,
+    ) {
         add_remarks(set, set_results, changes);
         self.compare(set, set_results.clone(), changes);
         if set.rules.is_none() {
@@ -98,7 +104,7 @@ impl<'j> ChangeJudge<'j> {
         let [old_config, _] = self.configs;
         for result in unguarded::find_results(set, &set_results.change.scenarios) {
             if old_config.systems.exemption(&set.name, &result.guarantee).is_none() {
-                changes.add_unguarded(&set.name, result);
+                changes.mark_edited_but_untested(&set.name, result);
             }
         }
     }
@@ -130,7 +136,12 @@ impl<'j> ChangeJudge<'j> {
         let new_must_hold = self.new_rules_must_hold(set);
         changes.add_guarantees(
             &set.name,
-            &GuaranteeRuns { before: &before, after: &after, replaced: &replaced, new_must_hold },
+            &GuaranteeRuns {
+                before: &before,
+                after: &after,
+                replaced: &replaced,
+                new_guarantees_must_hold: new_must_hold,
+            },
         );
 
         changes.add_upgrade(&set.name, &before, &upgrade);
@@ -183,7 +194,7 @@ impl<'j> ChangeJudge<'j> {
         let [old, new] = self.configs;
         let is_strict = false;
         let blocking_ids: Vec<&str> =
-            changes.to_accept(is_strict).into_iter().map(|(id, _path)| id).collect();
+            changes.suggested_accept_entries(is_strict).into_iter().map(|(id, _path)| id).collect();
         let mut remarks = Vec::new();
         for entry in &new.accept {
             if old.accept.contains(entry) && blocking_ids.contains(&entry.finding.as_str()) {
@@ -246,7 +257,7 @@ fn add_untested_rules(
     let names_single_events = !request.events.is_empty()
         && request.events.iter().all(|choice| matches!(choice, EventChoice::One(_)));
     if names_single_events {
-        changes.leave_out(format!(
+        changes.note_untested(format!(
             "--event leaves out the Rules of {name}, except scenarios with the tag of such an \
              event"
         ));
@@ -306,8 +317,8 @@ fn join_jobs(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
 /// Returns each Redis that both versions have, even if the change renames it.
 fn redis_pairs(set: &ComparedSet) -> Vec<RedisPair> {
     let [Some(old), Some(new)] = &set.states else { return Vec::new() };
-    let old_roles = Roles::of(&old.needed);
-    let new_roles = Roles::of(&new.needed);
+    let old_roles = Roles::of(&old.needed_objects);
+    let new_roles = Roles::of(&new.needed_objects);
 
     let mut pairs = Vec::new();
     for (old_index, after) in old_roles.counterparts(&new_roles).into_iter().zip(new_roles.redis) {
@@ -362,7 +373,7 @@ fn ephemeral_services(
 }
 
 fn is_of_compose(state: &DeploymentState) -> bool {
-    state.needed.objects.iter().any(Object::is_of_compose)
+    state.needed_objects.objects.iter().any(Object::is_of_compose)
 }
 
 fn is_ephemeral(redis: &Redis, configs: &[Config; 2]) -> bool {
@@ -437,12 +448,12 @@ fn add_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
         }
 
         // The change closes a route to Redis, and no run has tested the clients that used it.
-        if loss.id == WAY_CLOSED {
+        if loss.id == ROUTE_CLOSED {
             changes.is_partial = true;
         }
         let accepted = accepted_reason(configs, &loss.id, Some(&set.name));
         let finding = Finding { accepted, ..loss.clone() };
-        changes.add_loss(Reported {
+        changes.add_predicted_loss(Reported {
             of_compose: is_of_compose(state),
             names: state.applications.names.clone(),
             ..Reported::new(finding, &set.name, None)
@@ -455,7 +466,7 @@ fn new_findings(set: &ComparedSet, changes: &Changes) -> Vec<Finding> {
     let set_path = normalize_path(set.name.as_ref());
     let mut findings = Vec::new();
     for (index, reported) in changes.findings.iter().enumerate() {
-        if !changes.is_old(index) && normalize_path(reported.system.as_ref()) == set_path {
+        if !changes.is_old_finding(index) && normalize_path(reported.system.as_ref()) == set_path {
             findings.push(reported.finding.clone());
         }
     }
@@ -472,7 +483,7 @@ fn reports_loss(run_finding: &Finding, loss: &Finding, has_one_redis: bool) -> b
     // A client that fails in a run shows the effect of these losses, unless it may be the client of
     // another Redis.
     let is_effect = match loss.id.as_str() {
-        WAY_CLOSED => has_one_redis && category(&run_finding.id) == Category::Client,
+        ROUTE_CLOSED => has_one_redis && category(&run_finding.id) == Category::Client,
         WORKLOAD_NOT_RESTARTED => run_finding.id == loss.id,
         _ => false,
     };
@@ -535,10 +546,10 @@ fn add_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
     }
     changes.remarks.extend(remarks);
 
-    for text in &uses.restated {
+    for text in &uses.use_change_messages {
         let line = changes.in_input_terms(&set.name, text);
-        if !changes.changed.contains(&line) {
-            changes.changed.push(line);
+        if !changes.manifest_differences.contains(&line) {
+            changes.manifest_differences.push(line);
         }
     }
 }
@@ -559,7 +570,7 @@ mod tests {
         #[case] undecided: usize,
     ) {
         let remark = Remark {
-            text: format!("another runs in its place: {}", crate::base::trust::REMEDY),
+            text: format!("another runs in its place: {}", crate::base::trust::TRUST_CHANGE_HINT),
             kind,
         };
         let (results, mut changes) =

@@ -102,7 +102,7 @@ fn likeness_of(
     }
 
     // Files that stay where they were, and that nothing applies any more, have not moved.
-    if removed.applies_others && added.is_unpaired && base_folder.join(&added.name).exists() {
+    if removed.applies_other_files && added.is_unpaired && base_folder.join(&added.name).exists() {
         return None;
     }
 
@@ -120,13 +120,13 @@ fn likeness_of(
 /// Returns the digests of a set's content in one version, including the parts that cannot run.
 fn fingerprints(set: &ComparedSet, side: Side) -> Vec<&String> {
     let from_gaps = set.gaps[side].iter().map(|gap| &gap.fingerprint);
-    set.contents()[side].into_iter().chain(from_gaps).collect()
+    set.content_digests()[side].into_iter().chain(from_gaps).collect()
 }
 
 /// Returns the Redis workloads of a set in one version, and the names of the parts that cannot run.
 fn redis_names(set: &ComparedSet, side: Side) -> Vec<&String> {
     let from_gaps = set.gaps[side].iter().map(|gap| &gap.subject);
-    set.states[side].iter().flat_map(|state| &state.redis).chain(from_gaps).collect()
+    set.states[side].iter().flat_map(|state| &state.redis_workloads).chain(from_gaps).collect()
 }
 
 /// A new kustomization that builds on an old one, on which nothing was built before.
@@ -184,7 +184,7 @@ pub(super) fn pair_overlays(sets: &mut [ComparedSet], sides: &[ComparedSide<'_>;
         let [None, Some(overlay_state)] = &sets[overlay_index].states else { continue };
         let Some(base_state) = &sets[base_index].states[Side::Base] else { continue };
 
-        if !base_state.redis.is_disjoint(&overlay_state.redis) {
+        if !base_state.redis_workloads.is_disjoint(&overlay_state.redis_workloads) {
             let base_state = base_state.clone();
             sets[overlay_index].set_state(Side::Base, Some(base_state));
         }

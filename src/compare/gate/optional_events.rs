@@ -12,9 +12,9 @@ use crate::{
 
 impl ComparedSet {
     /// Returns the optional events for which the change alters a deciding setting.
-    pub(super) fn touched_events(&self) -> Vec<Event> {
+    pub(super) fn affected_optional_events(&self) -> Vec<Event> {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
-        events_with_changed_settings(&old.needed, &new.needed)
+        events_with_changed_settings(&old.needed_objects, &new.needed_objects)
     }
 }
 
@@ -24,7 +24,7 @@ fn events_with_changed_settings(old: &ManifestSet, new: &ManifestSet) -> Vec<Eve
 
     let mut events = Vec::new();
     for event in Event::ALL.iter().copied() {
-        let deciding_settings = event.traits().decided_by;
+        let deciding_settings = event.traits().deciding_settings;
         for new_redis in &new_roles.redis {
             if let Some(old_redis) = predecessor(new_redis, &old_roles, &new_roles)
                 && deciding_settings(old, old_redis) != deciding_settings(new, new_redis)

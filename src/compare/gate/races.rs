@@ -39,7 +39,7 @@ const REPEATS: usize = 2;
 struct Suspect<'s> {
     set: &'s ComparedSet,
     /// Its index in [`Changes::changes`].
-    index: usize,
+    change_index: usize,
     /// The jobs that can each reproduce the regression. The quickest of those that passed in the
     /// base comes first.
     jobs: Vec<TimedJob>,
@@ -67,7 +67,7 @@ pub(super) async fn repeat(
     }
 
     let mut suspects = suspects.into_iter();
-    while let Some(Suspect { set, index, jobs }) = suspects.next() {
+    while let Some(Suspect { set, change_index: index, jobs }) = suspects.next() {
         let change = &changes.changes[index];
         let name = changes.in_input_terms(&change.system, change.short_name());
         (runs.request.progress)(&format!(
@@ -81,12 +81,12 @@ pub(super) async fn repeat(
             repeats.retain(|repeat| repeat.turn_of(change) != Some(Turn::Worse));
             let was_worse_each_time = repeats.is_empty();
             if was_worse_each_time {
-                changes.add_unrepeated(suspects.map(|suspect| suspect.index));
+                changes.note_unrepeated_races(suspects.map(|suspect| suspect.change_index));
                 return Ok(());
             }
             repeats_not_worse.changes.extend(repeats.into_iter().flat_map(|repeat| repeat.changes));
         }
-        changes.confirm(index, &repeats_not_worse);
+        changes.withdraw_unless_repeated(index, &repeats_not_worse);
     }
     Ok(())
 }
@@ -123,7 +123,7 @@ fn find_suspects<'s>(
                 Some(rules) => jobs_of_guarantee(set, rules, set_results, &change.subject),
                 None => Vec::from_iter(job_of_event(set_results, change)),
             };
-            suspects.push(Suspect { set, index, jobs });
+            suspects.push(Suspect { set, change_index: index, jobs });
         }
     }
 
@@ -134,7 +134,8 @@ fn find_suspects<'s>(
 /// Returns the indices in [`Changes::changes`] of the regressions of this set that may be races.
 fn possible_races(set: &ComparedSet, set_results: &SetResults, changes: &Changes) -> Vec<usize> {
     let after = set.states[Side::Change].as_ref();
-    let has_single_pod = |subject: &str| after.is_none_or(|state| state.is_single(Some(subject)));
+    let has_single_pod =
+        |subject: &str| after.is_none_or(|state| state.is_single_pod(Some(subject)));
     let mut races = changes.possible_races(&set.name, has_single_pod);
 
     // The guarantees and the events of a system are two sets with the same name.

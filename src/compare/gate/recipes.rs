@@ -10,7 +10,7 @@ use regex::Regex;
 use std::{collections::BTreeSet, path::Path, sync::LazyLock};
 
 /// The target that runs if a command names none.
-const DEFAULT: &str = "default";
+const DEFAULT_TARGET: &str = "default";
 /// The top-level keys of a Taskfile that apply to every task.
 const SHARED_KEYS: [&str; 4] = ["vars", "env", "dotenv", "includes"];
 
@@ -119,7 +119,7 @@ pub(super) fn targets_of_command(words: &[&str]) -> Vec<String> {
     }
 
     if targets.is_empty() {
-        targets.push(DEFAULT.to_owned());
+        targets.push(DEFAULT_TARGET.to_owned());
     }
     targets
 }
@@ -177,7 +177,7 @@ fn parse_recipes(lines: &[&str], is_json_or_yaml: bool, mut has_default: bool) -
             Some((targets, rest)) if !SHARED_KEYS.contains(&targets) => {
                 let mut recipe = parse_target(targets, rest, &body, is_json_or_yaml);
                 if !has_default {
-                    recipe.targets.push(DEFAULT.to_owned());
+                    recipe.targets.push(DEFAULT_TARGET.to_owned());
                     has_default = true;
                 }
                 recipes.push(recipe);
@@ -203,7 +203,7 @@ fn parse_variable(line: &str, body: &str) -> Option<Recipe> {
     if name == ".DEFAULT_GOAL" {
         let value = &line[assignment[0].len()..];
         return Some(Recipe {
-            targets: vec![DEFAULT.to_owned()],
+            targets: vec![DEFAULT_TARGET.to_owned()],
             prerequisites: target_names(value),
             text,
         });
@@ -291,7 +291,7 @@ mod tests {
     #[case("make -s -C * restore A= 1", &["restore"])]
     #[case("just restore *", &["restore"])]
     #[case("npm run *", &["run", "*"])]
-    #[case("make -f Makefile.ops", &[DEFAULT])]
+    #[case("make -f Makefile.ops", &[DEFAULT_TARGET])]
     fn options_and_arguments_are_no_targets(#[case] command: &str, #[case] targets: &[&str]) {
         assert_eq!(targets_of_command(&command.split(' ').collect::<Vec<_>>()), targets);
     }

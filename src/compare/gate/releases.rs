@@ -46,7 +46,7 @@ struct ChangedObject {
     /// The object as JSON. Empty if it is only deleted by its tool.
     text: String,
     /// Whether the object is needed by a Redis that has been rendered already.
-    is_beside_redis: bool,
+    is_needed_by_redis: bool,
 }
 
 /// Renders the deployments that the change may touch, in as many rounds as it takes to find the
@@ -90,7 +90,7 @@ async fn render_both(
 ) {
     before.render(candidates, releases).await;
     // The change may use the paths and URLs outside the repository that the base has used.
-    after.version.trust.admit_as(&before.version.trust);
+    after.version.trust.allow_what_was_used_by(&before.version.trust);
     after.render(candidates, releases).await;
 }
 
@@ -154,7 +154,7 @@ fn touched_releases(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) -> NameSet {
         for ListedRelease { release, .. } in releases {
             let inputs = side.inputs_of(&release);
             // If only rendering would show all inputs, assume that one of them has changed.
-            if inputs.may_be_more || inputs.files.iter().any(|file| diff.changes(file)) {
+            if inputs.may_be_incomplete || inputs.files.iter().any(|file| diff.changes(file)) {
                 names.insert(release.name);
             }
         }
@@ -194,7 +194,7 @@ struct ReleaseTexts<'r> {
     inputs: &'r RenderInputs,
     root: &'r BaseFolder,
     /// The contents of the files that mention Redis.
-    with_redis: Vec<String>,
+    texts_mentioning_redis: Vec<String>,
     /// Whether the release seems to have a Redis server.
     has_redis: bool,
 }
@@ -205,11 +205,11 @@ impl<'r> ReleaseTexts<'r> {
         let has_redis =
             release.suggests_redis || files.iter().any(|(file, _)| has_redis_below(file, root));
         let with_redis = files.into_iter().map(|(_, text)| text).collect();
-        Self { release, inputs, root, with_redis, has_redis }
+        Self { release, inputs, root, texts_mentioning_redis: with_redis, has_redis }
     }
 
     fn is_neighbour_of(&self, changed: &ChangedObject) -> bool {
-        if changed.is_beside_redis {
+        if changed.is_needed_by_redis {
             !self.has_redis && self.may_have_client()
         } else {
             self.has_redis && self.may_be_affected_by(changed)
@@ -217,7 +217,7 @@ impl<'r> ReleaseTexts<'r> {
     }
 
     fn may_have_client(&self) -> bool {
-        !self.with_redis.is_empty() || mentions_redis(&self.release.written)
+        !self.texts_mentioning_redis.is_empty() || mentions_redis(&self.release.spec_json)
     }
 
     /// Whether the object may be a client of this release's Redis, a policy for it, or something
@@ -232,7 +232,7 @@ impl<'r> ReleaseTexts<'r> {
             return true;
         }
 
-        let mut texts = self.with_redis.iter().chain([&self.release.written]);
+        let mut texts = self.texts_mentioning_redis.iter().chain([&self.release.spec_json]);
         if texts.any(|text| text.contains(object.name())) {
             return true;
         }
@@ -268,7 +268,7 @@ fn deleted_data_holders(sides: &mut [ComparedSide<'_>; 2]) -> Vec<ChangedObject>
                 deleted.push(ChangedObject {
                     object: object.clone(),
                     text: String::new(),
-                    is_beside_redis: false,
+                    is_needed_by_redis: false,
                 });
             }
         }
@@ -313,7 +313,7 @@ fn changed_objects(sides: &[ComparedSide<'_>; 2], diff: &Diff) -> Vec<ChangedObj
             changed.push(ChangedObject {
                 object: object.clone(),
                 text: object.json.to_string(),
-                is_beside_redis: needed_keys.contains(&object.key()),
+                is_needed_by_redis: needed_keys.contains(&object.key()),
             });
         }
     }

@@ -43,7 +43,7 @@ pub(super) fn treat_as_new(
     for set in sets.iter_mut().filter(|set| is_repaired(set, sides, diff)) {
         set.gaps[Side::Base].clear();
         repaired_sources.extend(set.sources.iter().cloned());
-        changes.leave_out(format!(
+        changes.note_untested(format!(
             "{} could not be read before the change, so no upgrade was tested",
             set.name
         ));
@@ -152,7 +152,7 @@ fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) ->
     // A release or a remote part that cannot be pulled here may still be deployed, so the base may
     // not be broken at all.
     let paths: Vec<PathBuf> = state.paths.iter().map(PathBuf::from).collect();
-    let listing = &sides[Side::Base].listing;
+    let listing = &sides[Side::Base].listing_options;
     let is_gap_of_release = !gap.subject.is_empty();
     if is_gap_of_release
         || DeploymentCandidate::from_paths(&paths, listing).has_remote_part(listing)

@@ -94,7 +94,7 @@ pub(super) struct RuleVersions {
     /// The drafts of each version.
     drafts: [Vec<RuleScenario>; 2],
     /// The scenarios that other systems with the same manifests have after the change.
-    elsewhere: Vec<RuleScenario>,
+    in_other_systems: Vec<RuleScenario>,
 }
 
 impl RuleVersions {
@@ -104,7 +104,7 @@ impl RuleVersions {
         let (new_drafts, new) =
             RuleScenario::all_in(new).into_iter().partition(RuleScenario::is_draft);
         let elsewhere = RuleScenario::all_in(elsewhere);
-        Self { old, new, drafts: [old_drafts, new_drafts], elsewhere }
+        Self { old, new, drafts: [old_drafts, new_drafts], in_other_systems: elsewhere }
     }
 
     /// Finds the same scenario after the change: in its Rule, or else in a Rule that did not have
@@ -182,7 +182,7 @@ impl RuleVersions {
 
     /// Whether the result is that of a scenario that another system has after the change.
     fn is_of_moved(&self, result: &ScenarioResult) -> bool {
-        self.old.iter().any(|old| old.produced(result) && old.is_in(&self.elsewhere))
+        self.old.iter().any(|old| old.produced(result) && old.is_in(&self.in_other_systems))
     }
 
     /// Returns the number of drafts after the change.
@@ -222,8 +222,9 @@ impl RuleVersions {
             }
             let Some(difference) = self.difference_of(rule) else { continue };
 
-            let before = difference.before.iter().map(|line| redactor.source(line)).collect();
-            let after = difference.after.iter().map(|line| redactor.source(line)).collect();
+            let before =
+                difference.before.iter().map(|line| redactor.redact_source(line)).collect();
+            let after = difference.after.iter().map(|line| redactor.redact_source(line)).collect();
             edits.push(RuleEdit {
                 system: system.to_owned(),
                 id: rule.id.clone(),
@@ -241,7 +242,7 @@ impl RuleVersions {
     fn difference_of(&self, rule: &RuleScenario) -> Option<RuleDifference> {
         let id = &rule.id;
         let replaced = self.replaced().filter(|old| self.reported_id(old) == id);
-        let lost_lines = text_of(replaced.filter(|old| !old.is_in(&self.elsewhere)));
+        let lost_lines = text_of(replaced.filter(|old| !old.is_in(&self.in_other_systems)));
         let gained_lines = text_of(self.added().filter(|new| new.id == *id));
 
         // Several old Rules may have become this one. Prefer the one with the same id.

@@ -133,8 +133,9 @@ pub(super) fn shell_files(
     let mut working_folders = vec![normalize_path(&version.folder.join(subject.config.root()))];
     working_folders.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
     let mut repository_files = files_below(&version.top, version.root());
-    repository_files
-        .retain(|file| !file.is_symlink() || (file.is_file() && version.trust.is_inside(file)));
+    repository_files.retain(|file| {
+        !file.is_symlink() || (file.is_file() && version.trust.is_inside_repository(file))
+    });
     let UsedFiles { mut scripts, data: mut required, applied, unnamed_scripts } =
         used_by(&commands, &working_folders, repository_files);
     required.extend(scripts.keys().cloned());

@@ -85,7 +85,7 @@ struct VerifyCall<'c> {
     names: &'c [String],
     options: &'c VerifyOptions,
     /// The arguments that add files and values.
-    files: &'c [String],
+    file_arguments: &'c [String],
     load: PodLoad,
 }
 
@@ -213,7 +213,7 @@ impl JobRun<'_> {
     fn cache_unless_racy(&self, key: &str, results: &RunResults, other: &RunResults) {
         // Timing does not decide the events of a single Redis.
         let mut deployments = self.set.states.iter().flatten();
-        let may_race = deployments.any(|state| state.has_guarantees || !state.is_single(None));
+        let may_race = deployments.any(|state| state.has_guarantees || !state.is_single_pod(None));
         if !may_race || is_confirmed_by(results, other) {
             self.runs.cache.add(key.to_owned(), results);
         }
@@ -241,14 +241,19 @@ impl JobRun<'_> {
 
         let names = names_to_verify(state, version);
         // A system or its variant has a `form`, whose flags name the files and values already.
-        let file_arguments = if state.form.is_none() && state.needs_arguments {
+        let file_arguments = if state.system_flags.is_none() && state.needs_arguments {
             state.arguments()
         } else {
             Vec::new()
         };
         let load = self.load_of(state).await;
-        let call =
-            VerifyCall { version, names: &names, options: &options, files: &file_arguments, load };
+        let call = VerifyCall {
+            version,
+            names: &names,
+            options: &options,
+            file_arguments: &file_arguments,
+            load,
+        };
         let on_message = |message| self.forward_result(message, state, version.side);
         let mut results = self.verify(call, on_message).await?;
 
@@ -280,7 +285,7 @@ impl JobRun<'_> {
         if scenarios.is_empty() || before.scenarios.is_empty() {
             return Ok(RunResults::default());
         }
-        if !set.has_other_content() {
+        if !set.content_differs() {
             return Ok(before.clone());
         }
 
@@ -299,7 +304,8 @@ impl JobRun<'_> {
 
         let names = std::slice::from_ref(&new.name);
         let load = self.load_of(old).await;
-        let call = VerifyCall { version: change, names, options: &options, files: &[], load };
+        let call =
+            VerifyCall { version: change, names, options: &options, file_arguments: &[], load };
         let results = self.verify(call, drop).await?;
 
         let has_replaced =
@@ -327,7 +333,7 @@ impl JobRun<'_> {
         let objects_differ = old.objects_digest != new.objects_digest
             || running_hashes[Side::Base] != running_hashes[Side::Change];
         let is_needed = objects_differ || self.is_only_upgrade();
-        let has_redis_in_both = !old.redis.is_empty() && !new.redis.is_empty();
+        let has_redis_in_both = !old.redis_workloads.is_empty() && !new.redis_workloads.is_empty();
         if !is_needed || !has_redis_in_both {
             return Ok(RunResults::default());
         }
@@ -367,7 +373,8 @@ impl JobRun<'_> {
         let load = load_of_events(new, event_count).await;
         let mut file_arguments = new.arguments();
         file_arguments.extend(["--from".to_owned(), old_path.clone()]);
-        let call = VerifyCall { version, names: &paths, options, files: &file_arguments, load };
+        let call =
+            VerifyCall { version, names: &paths, options, file_arguments: &file_arguments, load };
         let report = self.verify(call, drop).await?;
 
         let mut report = serde_json::json!(report);
@@ -399,7 +406,7 @@ impl JobRun<'_> {
     /// Returns the pods that this job needs for one version.
     async fn load_of(&self, state: &DeploymentState) -> PodLoad {
         if self.job.scenarios.is_none() {
-            return load_of_events(state, self.job.event_count(state.is_single(None))).await;
+            return load_of_events(state, self.job.event_count(state.is_single_pod(None))).await;
         }
 
         let mut cases = state.cases();
@@ -418,7 +425,8 @@ impl JobRun<'_> {
             self.runs.request.selection.guarantees.clone()
         };
 
-        let form = self.set.states[version.side].as_ref().and_then(|state| state.form.clone());
+        let form =
+            self.set.states[version.side].as_ref().and_then(|state| state.system_flags.clone());
         Selection { guarantees, ..form.unwrap_or_else(|| version.selection(self.runs.request)) }
     }
 
@@ -503,7 +511,7 @@ impl JobRun<'_> {
                 let when = if version.side == Side::Base { "before" } else { "after" };
                 return Err(anyhow::anyhow!(
                     "the manifests could not be tested as they were {when} the change\n{}",
-                    ended.failure()
+                    ended.explain_failure()
                 )
                 .into());
             }
@@ -520,7 +528,7 @@ impl VerifyCall<'_> {
     /// Builds the command line for a run that may start `granted_pods` at once.
     fn arguments(&self, selection: &Selection, granted_pods: usize) -> Vec<String> {
         let mut arguments = self.options.flags.clone();
-        arguments.extend_from_slice(self.files);
+        arguments.extend_from_slice(self.file_arguments);
 
         let jobs = if selection.is_local {
             Some((granted_pods / self.load.pods_per_job).max(1))
@@ -542,7 +550,7 @@ impl VerifyCall<'_> {
 
 /// Returns the system or the paths that `verify` takes for one version of a set.
 fn names_to_verify(state: &DeploymentState, version: &VersionCheckout) -> Vec<String> {
-    if state.form.is_some() {
+    if state.system_flags.is_some() {
         state.paths.iter().map(|path| version.path_argument(path)).collect()
     } else if state.needs_arguments {
         state.paths.clone()
@@ -572,7 +580,7 @@ async fn load_of_events(state: &DeploymentState, event_count: usize) -> PodLoad 
     let pods = state.rendered.subject.weight().await;
     // `verify` counts the pods of an event as fewer than they are, but their Sentinels and probes
     // use the processors even while the event waits.
-    let pods_per_job = if state.is_single(None) { 1 } else { pods.min(EVENT_PODS_PER_JOB) };
+    let pods_per_job = if state.is_single_pod(None) { 1 } else { pods.min(EVENT_PODS_PER_JOB) };
     PodLoad { pods: pods * event_count, pods_per_job }
 }
 
@@ -632,7 +640,7 @@ fn without_line_numbers(text: &str) -> &str {
 /// the name of a system.
 fn belongs_to(result: &ScenarioResult, state: &DeploymentState) -> bool {
     // A form is a system or its variant, for which `verify` gets only that system's manifests.
-    if state.form.is_some() {
+    if state.system_flags.is_some() {
         return true;
     }
     if state.has_guarantees {

@@ -75,8 +75,8 @@ struct Schedule<'s> {
 struct SetProgress<'s> {
     set: &'s ComparedSet,
     /// The jobs that have not finished.
-    open: Vec<GateJob>,
-    done: BTreeMap<JobKind, SetResults>,
+    open_jobs: Vec<GateJob>,
+    finished_jobs: BTreeMap<JobKind, SetResults>,
     /// The results that the open jobs have sent so far.
     early: BTreeMap<JobKind, EarlyResults>,
     /// The index of the set whose results this one waits for, or has copied.
@@ -86,7 +86,7 @@ struct SetProgress<'s> {
 /// The result of a scenario whose job still runs.
 struct EarlyResult {
     /// The index of its set.
-    index: usize,
+    set_index: usize,
     kind: JobKind,
     /// The version that the scenario ran on.
     side: Side,
@@ -95,14 +95,14 @@ struct EarlyResult {
 
 struct EndedJob {
     /// The index of its set.
-    index: usize,
+    set_index: usize,
     kind: JobKind,
     set_results: Result<SetResults, CommandError>,
 }
 
 impl SetProgress<'_> {
     fn is_complete(&self) -> bool {
-        self.open.is_empty()
+        self.open_jobs.is_empty()
     }
 
     /// Merges the results that can be judged so far.
@@ -110,8 +110,8 @@ impl SetProgress<'_> {
         let mut set_results = SetResults::default();
         // Wait for the job of the ordinary events. An error in a capacity event, such as a full
         // memory, is new only if the other events of the base do not have it.
-        if self.open.iter().all(|job| job.kind != JobKind::Events) {
-            for finished in self.done.values() {
+        if self.open_jobs.iter().all(|job| job.kind != JobKind::Events) {
+            for finished in self.finished_jobs.values() {
                 set_results.extend(finished);
             }
         }
@@ -122,15 +122,15 @@ impl SetProgress<'_> {
     }
 
     fn finish(&mut self, kind: JobKind, set_results: SetResults) {
-        self.open.retain(|job| job.kind != kind);
+        self.open_jobs.retain(|job| job.kind != kind);
         self.early.remove(&kind);
-        self.done.insert(kind, set_results);
+        self.finished_jobs.insert(kind, set_results);
     }
 
     /// Records the result of one scenario. Returns whether the results so far now show a regression
     /// of that scenario.
     fn add_early(&mut self, early: &EarlyResult) -> bool {
-        if self.done.contains_key(&early.kind) {
+        if self.finished_jobs.contains_key(&early.kind) {
             return false;
         }
         self.early
@@ -150,7 +150,7 @@ impl SetProgress<'_> {
 
     fn open_guarantees(&self) -> Vec<String> {
         let mut cases = self.set.cases();
-        cases.retain(|case| self.open.iter().any(|job| job.runs_case(case)));
+        cases.retain(|case| self.open_jobs.iter().any(|job| job.runs_case(case)));
         for early in self.early.values() {
             let regressions = early.regressions();
             for result in regressions.base.scenarios.iter().chain(&regressions.change.scenarios) {
@@ -166,7 +166,7 @@ impl SetProgress<'_> {
 
     fn open_events(&self) -> Vec<String> {
         let mut events = Vec::new();
-        for job in self.open.iter().filter(|job| job.scenarios.is_none()) {
+        for job in self.open_jobs.iter().filter(|job| job.scenarios.is_none()) {
             events.extend(job.events.iter().map(ToString::to_string));
             if job.events.is_empty() {
                 events.push(EventChoice::Default.to_string());
@@ -193,8 +193,8 @@ impl<'s> Schedule<'s> {
         for (set, leader) in sets.into_iter().zip(leaders) {
             progress.push(SetProgress {
                 set,
-                open: GateJob::plan(set, runs.request),
-                done: BTreeMap::new(),
+                open_jobs: GateJob::plan(set, runs.request),
+                finished_jobs: BTreeMap::new(),
                 early: BTreeMap::new(),
                 leader,
             });
@@ -243,13 +243,13 @@ impl<'s> Schedule<'s> {
 
     /// Records the result of one scenario. Returns whether it shows a new regression.
     fn add_early_result(&mut self, early: &EarlyResult) -> bool {
-        self.sets[early.index].add_early(early) && self.announce_regressions(early.index)
+        self.sets[early.set_index].add_early(early) && self.announce_regressions(early.set_index)
     }
 
     /// Records the results of a job. Returns whether they show a new regression.
     fn add_ended_job(&mut self, ended: EndedJob) -> Result<bool, CommandError> {
-        self.sets[ended.index].finish(ended.kind, ended.set_results?);
-        Ok(self.announce_regressions(ended.index))
+        self.sets[ended.set_index].finish(ended.kind, ended.set_results?);
+        Ok(self.announce_regressions(ended.set_index))
     }
 
     /// Returns the jobs of the next round, each with the index of its set.
@@ -259,7 +259,7 @@ impl<'s> Schedule<'s> {
             if progress.leader.is_some() {
                 continue;
             }
-            for job in &progress.open {
+            for job in &progress.open_jobs {
                 if self.has_checked_files || job.kind == JobKind::FileChecks {
                     jobs.push((set_index, job.clone()));
                 }
@@ -310,8 +310,8 @@ impl<'s> Schedule<'s> {
                 || self.judge.judge_alone(leader.set, &set_results).is_uneventful()
             {
                 let copy = sharing::copy_results(&set_results, leader.set, follower.set);
-                self.sets[index].done.insert(JobKind::Events, copy);
-                self.sets[index].open.clear();
+                self.sets[index].finished_jobs.insert(JobKind::Events, copy);
+                self.sets[index].open_jobs.clear();
             } else {
                 self.sets[index].leader = None;
             }
@@ -323,7 +323,7 @@ impl<'s> Schedule<'s> {
         let mut results = Vec::new();
         for progress in &self.sets {
             let set_results = progress.results();
-            self.judge.add(progress.set, &set_results, changes);
+            self.judge.add_results(progress.set, &set_results, changes);
             if progress.is_complete() {
                 self.judge.add_gaps(progress.set, &set_results, changes);
                 if let Some(leader) = progress.leader {
@@ -349,14 +349,11 @@ async fn run_job(
     early_results: &UnboundedSender<EarlyResult>,
 ) -> EndedJob {
     let on_scenario = |side, result| {
-        if early_results
-            .send(EarlyResult { index: set_index, kind: job.kind, side, result })
-            .is_err()
-        {
+        if early_results.send(EarlyResult { set_index, kind: job.kind, side, result }).is_err() {
             tracing::debug!("the round has ended before its job");
         }
     };
     let set_results =
         JobRun { runs, set, job, stop, is_repeat: false, on_scenario: &on_scenario }.run().await;
-    EndedJob { index: set_index, kind: job.kind, set_results }
+    EndedJob { set_index, kind: job.kind, set_results }
 }

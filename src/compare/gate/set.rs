@@ -5,7 +5,7 @@
 //! and further sets for its events, which are disruptions such as a deleted pod.
 
 use super::{
-    diff::reads,
+    diff::overlaps_path,
     gaps::CoverageGap,
     loss::PredictedLoss,
     rules::RuleVersions,
@@ -35,7 +35,7 @@ pub(super) struct ComparedSet {
     pub(super) is_unpaired: bool,
     /// Whether the set is a kustomization, or has releases of a tool such as Flux. It can then stop
     /// applying files that stay where they are.
-    pub(super) applies_others: bool,
+    pub(super) applies_other_files: bool,
     /// Whether it is a built-in system that cannot run in the base, and the change edits the
     /// manifests that it had there.
     pub(super) edits_undeclared_built_in: bool,
@@ -79,19 +79,19 @@ impl ComparedSet {
     }
 
     /// Returns the digest of the content of each version.
-    pub(super) fn contents(&self) -> [Option<&String>; 2] {
+    pub(super) fn content_digests(&self) -> [Option<&String>; 2] {
         self.states.each_ref().map(|state| state.as_ref().map(|state| &state.content_digest))
     }
 
     /// Whether the versions differ in something that a run may show.
-    pub(super) fn has_other_content(&self) -> bool {
-        let [before, after] = self.contents();
+    pub(super) fn content_differs(&self) -> bool {
+        let [before, after] = self.content_digests();
         before != after
     }
 
     /// Whether the content or the scenarios differ.
     pub(super) fn needs_run(&self) -> bool {
-        self.has_other_content()
+        self.content_differs()
             || self.rules.as_ref().is_some_and(|rules| !rules.changed_ids().is_empty())
     }
 
@@ -107,15 +107,15 @@ impl ComparedSet {
     /// Whether the set is made from this file or its steps need it. A run with another version of
     /// such a file would not test the change.
     pub(super) fn requires(&self, file: &Path) -> bool {
-        reads(&self.sources, file)
-            || self.states.iter().flatten().any(|state| reads(&state.required_files, file))
+        overlaps_path(&self.sources, file)
+            || self.states.iter().flatten().any(|state| overlaps_path(&state.required_files, file))
     }
 
     /// Whether only shell steps need this file, and the part that they use is equal in both
     /// versions.
     pub(super) fn is_same_for_steps(&self, file: &Path) -> bool {
         let [before, after] = self.states.each_ref().map(|state| state.as_ref()?.files.get(file));
-        before == after && !reads(&self.sources, file)
+        before == after && !overlaps_path(&self.sources, file)
     }
 
     /// Whether its scenarios can read this file in either version.
@@ -135,13 +135,14 @@ impl ComparedSet {
 
     /// Returns the workloads that are evidently caches in both versions, and whose claims or
     /// snapshots the change alters.
-    pub(super) fn caches_with_other_storage(&self) -> Vec<ObjectKey> {
+    pub(super) fn caches_with_changed_storage(&self) -> Vec<ObjectKey> {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
 
         let mut caches = Vec::new();
         for (key, had_snapshots) in &old.evident_caches {
             let Some(has_snapshots) = new.evident_caches.get(key) else { continue };
-            let has_other_claims = claims(&old.needed, key) != claims(&new.needed, key);
+            let has_other_claims =
+                claims(&old.needed_objects, key) != claims(&new.needed_objects, key);
             if had_snapshots != has_snapshots || has_other_claims {
                 caches.push(key.clone());
             }
@@ -160,7 +161,7 @@ impl ComparedSet {
     fn images(&self, side: Side) -> BTreeSet<&str> {
         self.states[side]
             .iter()
-            .flat_map(|state| state.needed.workloads())
+            .flat_map(|state| state.needed_objects.workloads())
             .flat_map(|workload| workload.containers())
             .filter_map(|container| container.json["image"].as_str())
             .collect()

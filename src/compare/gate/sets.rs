@@ -89,7 +89,7 @@ pub(super) async fn build_sets(
 
     sets.retain(ComparedSet::has_runnable_redis);
     let sets = sharing::without_copies(sets, changes);
-    changes.changed.extend(summary::summarise(&sides, &sets));
+    changes.manifest_differences.extend(summary::summarise(&sides, &sets));
     Ok(sets)
 }
 
@@ -196,7 +196,7 @@ async fn add_rendered_version(set: &mut ComparedSet, side: &mut ComparedSide<'_>
 
     let has_releases =
         rendered.subject.releases().is_some_and(|releases| !releases.declared.is_empty());
-    set.applies_others |= is_kustomization || has_releases;
+    set.applies_other_files |= is_kustomization || has_releases;
 }
 
 /// Adds a gap to the set if this version cannot be rendered and may have a Redis.
@@ -210,16 +210,16 @@ fn add_unreadable_version(
 ) -> Result<(), CommandError> {
     let Some(Err(problem)) = side.rendered.get(name) else { return Ok(()) };
     if set.states[Side::Base].is_some() {
-        return Err(side.version.reworded(problem));
+        return Err(side.version.without_temporary_paths(problem));
     }
 
     let candidate = side.survey.candidates.get(name);
     let shows_redis = set.has_runnable_redis()
         || side.request.names_set(&set.name)
-        || candidate.is_none_or(|candidate| candidate.may_have_redis(&side.listing));
+        || candidate.is_none_or(|candidate| candidate.may_have_redis(&side.listing_options));
     let may_have_redis = shows_redis
         || set.exists(Side::Base)
-        || candidate.is_some_and(|candidate| candidate.has_remote_part(&side.listing));
+        || candidate.is_some_and(|candidate| candidate.has_remote_part(&side.listing_options));
     if may_have_redis {
         set.gaps[side.version.side].push(CoverageGap::for_unreadable(
             side,
@@ -279,7 +279,9 @@ fn is_only_regrouped(set: &ComparedSet, diff: &Diff) -> bool {
 /// only once, under the name of the deployment.
 fn add_systems(sets: &mut Vec<ComparedSet>, system_sets: Vec<ComparedSet>) {
     for set in system_sets {
-        if set.rules.is_some() || sets.iter().all(|known| known.contents() != set.contents()) {
+        if set.rules.is_some()
+            || sets.iter().all(|known| known.content_digests() != set.content_digests())
+        {
             sets.push(set);
         }
     }
@@ -346,9 +348,9 @@ fn replaced_definitions(
 ) -> Vec<String> {
     let key = object.key();
     let mut messages = Vec::new();
-    for (place, remark) in state.needed.replaced_definitions(&key) {
+    for (place, remark) in state.needed_objects.replaced_definitions(&key) {
         let is_edited = version.in_repository(&place.file).as_ref() == Some(&*object.place.file);
-        if is_edited && state.needed.get(&key).is_some() {
+        if is_edited && state.needed_objects.get(&key).is_some() {
             messages
                 .push(format!("{place}: {remark}; name the folder of each, and both are tested"));
         }
@@ -387,9 +389,11 @@ fn edited_redis_build(set: &ComparedSet) -> Option<String> {
 }
 
 fn redis_builds(state: &DeploymentState) -> BTreeSet<&str> {
-    let objects = state.needed.objects.iter();
+    let objects = state.needed_objects.objects.iter();
     objects
-        .filter_map(|object| object.json["metadata"]["annotations"][compose::BUILD].as_str())
+        .filter_map(|object| {
+            object.json["metadata"]["annotations"][compose::BUILD_ANNOTATION].as_str()
+        })
         .collect()
 }
 

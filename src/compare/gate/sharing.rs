@@ -52,7 +52,7 @@ pub(super) fn without_copies(
 /// Whether `set` has the same content as `other`, and is made from all files of `other` plus some
 /// of its own.
 fn is_copy_of(set: &ComparedSet, other: &ComparedSet) -> bool {
-    let has_same_content = other.contents() == set.contents()
+    let has_same_content = other.content_digests() == set.content_digests()
         && set.losses.iter().all(|loss| other.losses.contains(loss));
     let compares_guarantees = set.rules.is_some();
     if !has_same_content || compares_guarantees || !set.differs() {
@@ -99,7 +99,7 @@ pub(super) fn copy_results(
         let Some(follower_state) = &follower.states[side] else { continue };
 
         let new_names: BTreeMap<&String, &String> =
-            leader_state.redis.iter().zip(&follower_state.redis).collect();
+            leader_state.redis_workloads.iter().zip(&follower_state.redis_workloads).collect();
         for scenario in &mut results.scenarios {
             scenario.system.clone_from(&follower_state.name);
             rename_workloads(scenario, &new_names);
@@ -142,7 +142,7 @@ fn depends_on_more_than_objects(state: &DeploymentState) -> bool {
     let subject = &state.rendered.subject;
     subject.needs_operator()
         || subject.runs_applications()
-        || state.needed.objects.iter().any(Object::is_of_compose)
+        || state.needed_objects.objects.iter().any(Object::is_of_compose)
 }
 
 /// Returns the part of the sharing key for one version. `other` is the other version.
@@ -166,9 +166,10 @@ fn key_of_version(
     // Findings point into the file of a workload, and are less severe if the workload is meant for
     // development. So both facts are part of the key.
     let mut servers = Vec::new();
-    for redis in Roles::of(&state.needed).redis {
+    for redis in Roles::of(&state.needed_objects).redis {
         let key = &redis.server.id.workload;
-        let origin = state.needed.get(key).map(|object| (&object.place.file, object.development()));
+        let origin =
+            state.needed_objects.get(key).map(|object| (&object.place.file, object.development()));
         let stated_uses = configs.each_ref().map(|config| config.stated_use(key));
         servers.push((format!("{origin:?}"), stated_uses));
     }

@@ -8,16 +8,16 @@ use regex::Regex;
 use std::sync::LazyLock;
 
 /// Matches `${NAME:-default}` and captures the default value.
-static DEFAULT: LazyLock<Regex> =
+static VARIABLE_WITH_DEFAULT: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\$\{\w+:?[-=]([^}]*)\}").expect("a constant expression"));
 /// Matches text that may expand to anything: a variable of a shell, of `make` or of a template, or
 /// alternatives in braces or brackets.
-static ANY_TEXT: LazyLock<Regex> = LazyLock::new(|| {
+static EXPANSION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\$\{[^}]*\}|\$\(\w+\)|\$+[\w@<*]+|\{\{[^}]*\}\}|\{[\w.-]*(,[\w.-]*)+\}|\[\w-\w\]")
         .expect("a constant expression")
 });
 /// Keywords and wrappers that may come before the program of a command.
-const PREFIXES: [&str; 11] =
+const COMMAND_PREFIXES: [&str; 11] =
     ["if", "then", "else", "do", "while", "until", "!", "exec", "env", "time", "sudo"];
 
 /// Returns the words of each command, without the part that runs inside a pod or container. An
@@ -34,7 +34,7 @@ pub(super) fn program<'a>(words: &[&'a str]) -> Option<&'a str> {
     loop {
         match rest {
             [name, _value, tail @ ..] if name.ends_with('=') => rest = tail,
-            [word, tail @ ..] if PREFIXES.contains(word) => rest = tail,
+            [word, tail @ ..] if COMMAND_PREFIXES.contains(word) => rest = tail,
             _ => return rest.first().copied(),
         }
     }
@@ -46,8 +46,8 @@ fn without_variables(script: &str) -> String {
     let lines: Vec<&str> =
         script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
     let code = lines.join("\n").replace("\\\n", " ").replace("$(MAKE)", "make");
-    let code = DEFAULT.replace_all(&code, "$1");
-    let code = ANY_TEXT.replace_all(&code, "*");
+    let code = VARIABLE_WITH_DEFAULT.replace_all(&code, "$1");
+    let code = EXPANSION.replace_all(&code, "*");
     let code = code.lines().map(without_quotes).collect::<Vec<_>>().join("\n");
 
     // The path after `$(dirname "$0")` is not absolute.

@@ -47,13 +47,13 @@ pub(super) struct ComparedSide<'a> {
     pub(super) config: Config,
     /// The options for listing files, which may reach whatever the user allows. Rendering is
     /// restricted by [`VersionCheckout::trust`] instead.
-    pub(super) listing: LoadOptions,
+    pub(super) listing_options: LoadOptions,
     pub(super) survey: Survey,
     /// Finds the files that a deployment or release is made from.
     pub(super) graph: InputGraph,
     /// The names that are always rendered: the systems, and the user's paths and charts in which
     /// the survey finds nothing.
-    named: BTreeSet<String>,
+    always_rendered: BTreeSet<String>,
     /// The input files of each candidate and of each name that is always rendered, relative to the
     /// top of the repository.
     pub(super) inputs: BTreeMap<String, RenderInputs>,
@@ -102,10 +102,10 @@ impl<'a> ComparedSide<'a> {
             version,
             request,
             config,
-            listing,
+            listing_options: listing,
             survey,
             graph,
-            named: BTreeSet::new(),
+            always_rendered: BTreeSet::new(),
             inputs: BTreeMap::new(),
             rendered: BTreeMap::new(),
         };
@@ -120,7 +120,7 @@ impl<'a> ComparedSide<'a> {
 
     /// Adds a system, or a path that is not a candidate, to the names that are rendered.
     pub(super) fn select(&mut self, name: &str) {
-        if !self.named.insert(name.to_owned()) {
+        if !self.always_rendered.insert(name.to_owned()) {
             return;
         }
 
@@ -133,7 +133,8 @@ impl<'a> ComparedSide<'a> {
                 selection.manifests.clone()
             };
             roots.extend(
-                DeploymentCandidate::from_paths(&paths, &self.listing).roots(&self.listing),
+                DeploymentCandidate::from_paths(&paths, &self.listing_options)
+                    .roots(&self.listing_options),
             );
             roots.extend(selection.shared_files().cloned());
         }
@@ -146,19 +147,19 @@ impl<'a> ComparedSide<'a> {
         let from_config = self.config.named_files(name).into_iter().filter(|file| file.is_file());
         inputs.files.extend(from_config);
 
-        let inputs = self.with_shared(inputs);
+        let inputs = self.with_shared_files(inputs);
         self.inputs.insert(name.to_owned(), inputs);
     }
 
     /// Returns the files of a release, relative to the top of the repository.
     pub(super) fn inputs_of(&mut self, release: &ReleaseSummary) -> RenderInputs {
         let inputs = self.graph.release_inputs(release);
-        self.with_shared(inputs)
+        self.with_shared_files(inputs)
     }
 
     /// Adds the files of `--with` and `--values`, and makes all paths relative to the top of the
     /// repository.
-    fn with_shared(&mut self, mut inputs: RenderInputs) -> RenderInputs {
+    fn with_shared_files(&mut self, mut inputs: RenderInputs) -> RenderInputs {
         let shared: Vec<PathBuf> = self.request.selection.shared_files().cloned().collect();
         inputs.files.extend(self.graph.inputs(&shared).files);
 
@@ -238,7 +239,7 @@ impl<'a> ComparedSide<'a> {
             let result = self.load(&selection, &deployment.name, Some(deployment.loaded)).await;
             rendered.insert(deployment.name.clone(), result);
         }
-        for name in &self.named {
+        for name in &self.always_rendered {
             rendered.insert(name.clone(), self.load(&selection, name, None).await);
         }
         self.rendered = rendered;
@@ -328,7 +329,7 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
             matches!(candidate.kind, CandidateKind::Manifests | CandidateKind::Compose)
                 && candidate.stands_alone()
                 && files.is_disjoint(&self.declarations);
-        if is_plain_files || inputs.may_be_more {
+        if is_plain_files || inputs.may_be_incomplete {
             return false;
         }
 
@@ -461,7 +462,7 @@ fn record_scripts(system: &System, trust: &Trust) {
             paths.extend(paths_of_command(command));
         }
     }
-    trust.record_named(paths);
+    trust.record_named_paths(paths);
 
     scripts.extend(procedures(system, trust.root()).into_iter().map(|procedure| procedure.script));
     for script in &scripts {

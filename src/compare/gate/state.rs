@@ -30,7 +30,7 @@ use crate::{
     },
     survival::{
         Event,
-        run::{peers, unmet_need},
+        run::{peers, why_event_cannot_happen},
     },
 };
 use serde_json::Value;
@@ -56,7 +56,7 @@ pub(super) struct DeploymentState {
     /// A digest of the content without the objects: features, programs, clients and variants.
     pub(super) surroundings_digest: String,
     /// The objects that Redis needs.
-    pub(super) needed: ManifestSet,
+    pub(super) needed_objects: ManifestSet,
     /// The objects that an upgrade starts from: the needed ones, the clients with their variables,
     /// and the Secrets that a chart may look up.
     pub(super) running: ManifestSet,
@@ -65,14 +65,14 @@ pub(super) struct DeploymentState {
     /// The paths that were read, as arguments of `verify`.
     pub(super) paths: Vec<String>,
     /// Additional files from outside these paths, for `--with`.
-    pub(super) with: Vec<PathBuf>,
+    pub(super) extra_files: Vec<PathBuf>,
     /// For a variant of a chart, the additional `--set` arguments.
-    pub(super) switches: Vec<String>,
+    pub(super) set_arguments: Vec<String>,
     /// For a variant of a chart, the additional `--values` file.
     pub(super) values: Option<PathBuf>,
     /// The flags with which `verify` reads the paths. `Some` only if the paths are the manifests of
     /// a system or of its variant.
-    pub(super) form: Option<Selection>,
+    pub(super) system_flags: Option<Selection>,
     /// Whether `verify` runs it as a system, and not as a path.
     pub(super) has_guarantees: bool,
     /// The files that its scenarios can read.
@@ -86,7 +86,7 @@ pub(super) struct DeploymentState {
     /// A digest of the needed objects, both as an installation and as an upgrade applies them.
     pub(super) objects_digest: String,
     /// The workloads that run Redis.
-    pub(super) redis: BTreeSet<String>,
+    pub(super) redis_workloads: BTreeSet<String>,
     /// The claims that these workloads mount.
     pub(super) claims: BTreeSet<String>,
     /// The Redis workloads whose own settings and whose clients all show that they are caches. The
@@ -168,20 +168,22 @@ impl DeploymentState {
             name: verify_name(subject, candidate, &paths),
             needs_arguments: candidate.is_some_and(needs_arguments),
             paths,
-            with: candidate.map(|candidate| candidate.with.clone()).unwrap_or_default(),
-            switches: Vec::new(),
+            extra_files: candidate
+                .map(|candidate| candidate.supporting_files.clone())
+                .unwrap_or_default(),
+            set_arguments: Vec::new(),
             values: None,
-            form: None,
+            system_flags: None,
             has_guarantees,
             files: step_files.readable,
             required_files: step_files.required,
             variants: variants.into_iter().filter_map(|(name, set)| Some((name, set?))).collect(),
-            redis: redis_names(&roles, &custom_resources),
+            redis_workloads: redis_names(&roles, &custom_resources),
             claims: claims_of_redis(&roles, all_objects),
             evident_caches: evident_caches(&roles, &applications),
             running: running_objects(all_objects, &needed.set, &applications),
             missing: needed.missing,
-            needed: needed.set,
+            needed_objects: needed.set,
             upgraded,
             rendered: rendered.clone(),
             applications,
@@ -203,14 +205,15 @@ impl DeploymentState {
             }
         }
 
-        let objects_read = if self.has_guarantees { all_objects.as_ref() } else { &self.needed };
+        let objects_read =
+            if self.has_guarantees { all_objects.as_ref() } else { &self.needed_objects };
         let places = objects_read
             .objects
             .iter()
             .flat_map(|object| object.places.values())
             .chain(connections.iter().map(|connection| &connection.place))
             .chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
-        let needed = &self.needed.objects;
+        let needed = &self.needed_objects.objects;
         digest(CacheKey {
             content: &self.content_digest,
             features: &features,
@@ -234,9 +237,10 @@ impl DeploymentState {
 
     /// Whether the Redis workload of this name has one pod and no peers. If no Redis has the name,
     /// whether that is true of every Redis.
-    pub(super) fn is_single(&self, name: Option<&str>) -> bool {
-        let roles = Roles::of(&self.needed);
-        let cannot_fail_over = |redis| unmet_need(&roles, redis, Event::Failover).is_some();
+    pub(super) fn is_single_pod(&self, name: Option<&str>) -> bool {
+        let roles = Roles::of(&self.needed_objects);
+        let cannot_fail_over =
+            |redis| why_event_cannot_happen(&roles, redis, Event::Failover).is_some();
         let named = roles
             .redis
             .iter()
@@ -248,14 +252,14 @@ impl DeploymentState {
     }
 
     /// Marks this as the manifests of a system or its variant, which `verify` reads with `flags`.
-    pub(super) fn into_form(self, name: &str, flags: Selection) -> Self {
-        Self { name: name.to_owned(), form: Some(flags), needs_arguments: true, ..self }
+    pub(super) fn into_system_manifests(self, name: &str, flags: Selection) -> Self {
+        Self { name: name.to_owned(), system_flags: Some(flags), needs_arguments: true, ..self }
     }
 
     /// Returns the arguments of `verify` that add its files and values.
     pub(super) fn arguments(&self) -> Vec<String> {
-        let with = self.with.iter().map(|file| format!("--with={}", file.display()));
-        let switches = self.switches.iter().map(|switch| format!("--set={switch}"));
+        let with = self.extra_files.iter().map(|file| format!("--with={}", file.display()));
+        let switches = self.set_arguments.iter().map(|switch| format!("--set={switch}"));
         let values = self.values.iter().map(|file| format!("--values={}", file.display()));
         with.chain(switches).chain(values).collect()
     }
@@ -264,7 +268,7 @@ impl DeploymentState {
     /// out the objects that only unrelated servers need.
     pub(super) fn digests_by_redis(&self) -> BTreeMap<String, String> {
         let mut digests = BTreeMap::<String, String>::new();
-        for set in [&self.needed].into_iter().chain(&self.upgraded) {
+        for set in [&self.needed_objects].into_iter().chain(&self.upgraded) {
             let roles = Roles::of(set);
             for redis in &roles.redis {
                 let group = peers(&roles, redis);
@@ -303,10 +307,11 @@ impl FilesOfSteps {
         variants: &RenderedVariants,
     ) -> Self {
         let subject = &rendered.subject;
-        let shell_files = runbook::shell_files(subject, side.version, &side.listing);
+        let shell_files = runbook::shell_files(subject, side.version, &side.listing_options);
         let variant_names = Vec::from_iter(variants.keys());
         let variant_files =
-            inputs::variant_sources(subject, &variant_names, side.version, &side.listing).await;
+            inputs::variant_sources(subject, &variant_names, side.version, &side.listing_options)
+                .await;
 
         let readable = inputs::file_digests(subject, side.version, &shell_files);
         let required = shell_files
@@ -318,7 +323,7 @@ impl FilesOfSteps {
         // Steps may read any object. The features are left out here, because they are compared
         // scenario by scenario.
         let objects = rendered.set.with_lifecycle_annotations().hashes();
-        let settings = subject.config.read_by_steps(&subject.system.name);
+        let settings = subject.config.step_settings_text(&subject.system.name);
         let digest = Some(digest((objects, &readable, settings)));
         Self { readable, required, digest }
     }
@@ -342,14 +347,14 @@ struct CacheKey<'a> {
 
 /// Returns the file, line and column of a place, without the temporary folder.
 fn portable_place<'p>(place: &'p Place, version: &VersionCheckout) -> (&'p Path, u64, u64) {
-    (version.portable(&place.file), place.line, place.column)
+    (version.without_temporary_folder(&place.file), place.line, place.column)
 }
 
 fn digest_of_feature(document: &Document, version: &VersionCheckout) -> String {
     let Document { name, path, guarantees } = document;
     let guarantees: Vec<String> =
         guarantees.iter().map(|guarantee| digest_of_guarantee(guarantee, version)).collect();
-    digest((name, version.portable(path), guarantees))
+    digest((name, version.without_temporary_folder(path), guarantees))
 }
 
 fn digest_of_guarantee(guarantee: &Guarantee, version: &VersionCheckout) -> String {
@@ -363,7 +368,7 @@ fn digest_of_scenario(scenario: &Scenario, version: &VersionCheckout) -> String 
     let Scenario { name, place, steps, tags } = scenario;
     let mut step_digests = Vec::new();
     for (index, (step, role)) in steps.with_roles().enumerate() {
-        let source_lines = scenario.lines(index);
+        let source_lines = scenario.source_lines(index);
         let lines: Vec<_> = source_lines
             .iter()
             .map(|line| (line.with_keyword(), portable_place(&line.place, version)))
@@ -446,7 +451,7 @@ fn verify_name(
 
 /// Whether `verify` needs more than one path to read the candidate in the same way.
 fn needs_arguments(candidate: &DeploymentCandidate) -> bool {
-    !candidate.with.is_empty()
+    !candidate.supporting_files.is_empty()
         || candidate.kind == CandidateKind::Compose
         || candidate.paths.len() > 1
 }
@@ -552,6 +557,6 @@ pub(super) fn claims(set: &ManifestSet, key: &ObjectKey) -> Vec<String> {
 /// Returns the Compose volume that a claim stands for, if any.
 fn compose_volume(set: &ManifestSet, claim_name: &str) -> Option<String> {
     let claim = set.of_kind("PersistentVolumeClaim").find(|claim| claim.name() == claim_name)?;
-    let volume = claim.json["metadata"]["annotations"].get(compose::VOLUME)?;
+    let volume = claim.json["metadata"]["annotations"].get(compose::VOLUME_ANNOTATION)?;
     Some(volume.as_str()?.to_owned())
 }

@@ -8,7 +8,7 @@
 //! built-in disruptions.
 
 use super::{
-    diff::{Diff, reads},
+    diff::{Diff, overlaps_path},
     gaps::CoverageGap,
     request::GateRequest,
     rules::RuleVersions,
@@ -22,7 +22,7 @@ use crate::{
     config_file::Config,
     manifest::is_manifest_name,
     plan::spec::{Document, Markdown},
-    scenario::{problem::CommandError, run::hiding_definitions, selection::Selection},
+    scenario::{problem::CommandError, run::shadowing_definition_errors, selection::Selection},
     verdicts::{change::Changes, is_generic},
 };
 use std::{
@@ -141,7 +141,7 @@ pub(super) fn refuse_examples(
                 .selection
                 .guarantees
                 .iter()
-                .any(|id| normal_id(id).starts_with(system.id_prefix))
+                .any(|id| normalize_id(id).starts_with(system.id_prefix))
         } else {
             given.iter().any(|given| given == name)
         };
@@ -165,7 +165,7 @@ pub(super) fn refuse_examples(
 }
 
 /// Returns the id of a guarantee in upper case and without the `@` of its tag.
-fn normal_id(id: &str) -> String {
+fn normalize_id(id: &str) -> String {
     id.trim_start_matches('@').to_uppercase()
 }
 
@@ -195,7 +195,7 @@ pub(super) fn check_guarantees(
     let has_only_systems =
         !selection.names.is_empty() && selection.names.iter().all(|name| labels.contains(name));
     if !has_only_systems {
-        selection.guarantees.retain(|id| !is_generic(&normal_id(id)));
+        selection.guarantees.retain(|id| !is_generic(&normalize_id(id)));
     }
     selection.check_guarantees(&labels, readable_systems.into_iter())
 }
@@ -239,7 +239,7 @@ pub(super) async fn set_of_guarantees(
                     .extend(set.gaps[which_side].iter().map(|gap| gap.subject.clone()));
             }
             Err(problem) if is_readable[Side::Base] == Some(true) => {
-                return Err(side.version.reworded(problem));
+                return Err(side.version.without_temporary_paths(problem));
             }
             Err(problem) => {
                 let shows_redis = true;
@@ -257,7 +257,7 @@ pub(super) async fn set_of_guarantees(
         is_readable[Side::Base] == Some(false) && is_readable[Side::Change] != Some(false);
     if is_repaired {
         set.gaps[Side::Base].clear();
-        changes.leave_out(format!(
+        changes.note_untested(format!(
             "the guarantees of {} could not run before the change, so their results are new",
             set.name
         ));
@@ -265,7 +265,7 @@ pub(super) async fn set_of_guarantees(
 
     set.edits_undeclared_built_in = edits_undeclared_built_in(&set, sides, diff);
     report_other_manifests(sides, names, changes);
-    changes.changed.extend(describe_edited_files(&set, sides));
+    changes.manifest_differences.extend(describe_edited_files(&set, sides));
     set.rules = Some(compare_rules(sides, names, &set, changes));
     Ok(set)
 }
@@ -294,7 +294,8 @@ fn edits_undeclared_built_in(
     let declaration = files_of_declaration(&set.name, sides);
     let mut other_edits = diff.edited.difference(&declaration);
     had_manifests
-        && other_edits.any(|file| reads(&set.sources, file) || state.files.contains_key(file))
+        && other_edits
+            .any(|file| overlaps_path(&set.sources, file) || state.files.contains_key(file))
 }
 
 /// Returns the config file, and the new files that a system's entry names under `with` and
@@ -318,7 +319,7 @@ fn check_definitions(side: &mut ComparedSide<'_>, name: &str, diff: &Diff) {
         return;
     }
 
-    let errors = hiding_definitions(&rendered.subject.system, side.version.root())
+    let errors = shadowing_definition_errors(&rendered.subject.system, side.version.root())
         .unwrap_or_else(|error| vec![error]);
     if let Some(error) = errors.into_iter().next() {
         side.rendered.insert(name.to_owned(), Err(anyhow::Error::from(error).into()));
@@ -357,13 +358,13 @@ fn compare_rules(
     }
     for (side, state) in sides.iter().zip(&set.states) {
         let Some(DeploymentState { rendered, .. }) = state else { continue };
-        rendered.set.teach_secrets_under(&redactor, side.version.root());
-        rendered.subject.teach_secrets(&redactor);
+        rendered.set.register_secrets_under(&redactor, side.version.root());
+        rendered.subject.register_secrets(&redactor);
     }
 
     let mut edits = rules.edits(&set.name, &redactor);
     edits.retain(|edit| sides[Side::Base].request.selection.includes_guarantee(&edit.id));
-    changes.rules.extend(edits);
+    changes.rule_edits.extend(edits);
     rules
 }
 
@@ -394,7 +395,7 @@ fn read_features(side: &ComparedSide<'_>, name: &str) -> Option<Vec<Document>> {
     }
 
     let path = &side.config.systems.own.get(name)?.features;
-    if !side.version.trust.is_inside(path) {
+    if !side.version.trust.is_inside_repository(path) {
         return None;
     }
     let (documents, _) = Document::read_all_with_remarks(path, side.version.root()).ok()?;
@@ -435,12 +436,12 @@ fn report_other_manifests(
 ) {
     let [Some(old_name), Some(new_name)] = names else { return };
     if old_name != new_name {
-        changes.changed.push(format!("{new_name}: the system was named {old_name}"));
+        changes.manifest_differences.push(format!("{new_name}: the system was named {old_name}"));
     }
     let source = &base.config.systems.sources[old_name];
     if *source != change.config.systems.sources[new_name] {
         changes
-            .changed
+            .manifest_differences
             .push(format!("{new_name}: the config file gives it other manifests or values"));
     }
 

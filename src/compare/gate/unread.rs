@@ -209,7 +209,7 @@ pub(super) fn report_builds(
             "the change to {} was not tested, because both versions of {} get the same image; run \
              `docker compose build`, then `verify`",
             file.display(),
-            service.subject()
+            service.report_name()
         );
         let configs = [&base.config, &change.config];
         CoverageGap::for_file(file, reason).report(&set.name, is_undecided, configs, changes);
@@ -220,7 +220,7 @@ pub(super) fn report_builds(
 fn runs_built_image(service: &Object, state: &DeploymentState, side: &ComparedSide<'_>) -> bool {
     // A Redis that is built has this annotation with a hash of its sources, so edits of those
     // sources are compared already.
-    let is_redis = service.json["metadata"]["annotations"][compose::BUILD].is_string();
+    let is_redis = service.json["metadata"]["annotations"][compose::BUILD_ANNOTATION].is_string();
     let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
     if is_redis || Programs::is_configured(&side.config.images, image) {
         return false;
@@ -283,7 +283,7 @@ fn is_named_by_script(
     let mut scripts = runbook::scripts_in_steps(&state.rendered.subject.system, version.root());
     for file in state.required_files.iter().filter(|file| !is_manifest_name(file)) {
         let file = version.top.join(file);
-        if version.trust.is_inside(&file)
+        if version.trust.is_inside_repository(&file)
             && let Ok(script) = fs::read_to_string(&file)
         {
             scripts.push(script);

@@ -14,7 +14,7 @@ use super::{
     version::{Side, VersionCheckout},
 };
 use crate::{
-    base::trust::{Confinement, REMEDY, Trust},
+    base::trust::{Confinement, TRUST_CHANGE_HINT, Trust},
     config_file::Config,
     scenario::problem::CommandError,
     verdicts::change::Changes,
@@ -53,7 +53,7 @@ pub(super) fn confine(
     let mut new_settings = keys_in(&config_files[Side::Change]);
     for key in hold_back_settings(&old_settings, &mut new_settings, base_config) {
         changes.undecided.push(format!(
-            "the change to `{key}` in {} was not used; {REMEDY}",
+            "the change to `{key}` in {} was not used; {TRUST_CHANGE_HINT}",
             config_file.display()
         ));
     }
@@ -206,7 +206,7 @@ pub(super) fn hold_back_programs(
         }
 
         let is_data = has_data_extension(path) && !is_script && !is_task_file;
-        if is_data && !base.trust.is_named(path) {
+        if is_data && !base.trust.is_named_by_base_command(path) {
             continue;
         }
 
@@ -219,8 +219,10 @@ pub(super) fn hold_back_programs(
         if sets.iter().any(|set| set.may_read(path)) {
             outdated.push(path.as_path());
         } else if is_script {
-            let remark =
-                format!("shell steps do not get the change to {}; {REMEDY}", path.display());
+            let remark = format!(
+                "shell steps do not get the change to {}; {TRUST_CHANGE_HINT}",
+                path.display()
+            );
             changes.remarks.push(remark);
         }
         take_from_base(&base_file, &changed_file, path)?;
@@ -249,8 +251,8 @@ fn report_outdated_files(outdated: &[&Path], sets: &mut [ComparedSet], changes: 
 
     let others =
         if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-    changes.leave_out(format!(
-        "the scenarios ran with the base's version of {}{others}; {REMEDY}",
+    changes.note_untested(format!(
+        "the scenarios ran with the base's version of {}{others}; {TRUST_CHANGE_HINT}",
         first.display()
     ));
 }

@@ -22,15 +22,17 @@ pub(super) struct JudgedUses {
     /// Whether every Redis of both versions is judged as a cache.
     pub(super) are_all_caches: bool,
     /// One sentence for each Redis for which the change states another use.
-    pub(super) restated: Vec<String>,
+    pub(super) use_change_messages: Vec<String>,
 }
 
 impl JudgedUses {
     pub(super) fn for_set(set: &ComparedSet, configs: &[Config; 2]) -> Self {
         let empty = ManifestSet::default();
-        let needed =
-            set.states.each_ref().map(|state| state.as_ref().map_or(&empty, |state| &state.needed));
-        Self::of_versions(needed, configs, &set.caches_with_other_storage())
+        let needed = set
+            .states
+            .each_ref()
+            .map(|state| state.as_ref().map_or(&empty, |state| &state.needed_objects));
+        Self::of_versions(needed, configs, &set.caches_with_changed_storage())
     }
 
     fn of_versions(
@@ -66,7 +68,12 @@ impl JudgedUses {
                 uses.caches.push(old_key.clone());
             }
             if use_in_base != use_in_change {
-                uses.restated.push(describe_new_use(key, use_in_base, use_in_change, judged_use));
+                uses.use_change_messages.push(describe_new_use(
+                    key,
+                    use_in_base,
+                    use_in_change,
+                    judged_use,
+                ));
             }
         }
 
@@ -136,6 +143,6 @@ mod tests {
                 Config { uses: uses.stated.clone().unwrap_or(config.uses), ..Config::default() };
             assert_eq!(config.stated_use(&set.objects[0].key()), judged);
         }
-        assert_eq!(!uses.restated.is_empty(), is_reported);
+        assert_eq!(!uses.use_change_messages.is_empty(), is_reported);
     }
 }

@@ -42,7 +42,7 @@ pub(super) fn point_at_edits(
     changes: &mut Changes,
 ) {
     let Some(state) = &set.states[Side::Change] else { return };
-    if !state.needed.objects.iter().any(Object::is_of_chart) {
+    if !state.needed_objects.objects.iter().any(Object::is_of_chart) {
         return;
     }
 
@@ -56,7 +56,7 @@ pub(super) fn point_at_edits(
     for index in 0..changes.findings.len() {
         let reported = &changes.findings[index];
         let is_of_set = reported.system == state.name || reported.system == set.name;
-        if changes.is_old(index) || !is_of_set {
+        if changes.is_old_finding(index) || !is_of_set {
             continue;
         }
         let Some(template) = reported.finding.place.clone() else { continue };

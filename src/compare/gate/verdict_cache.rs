@@ -29,7 +29,7 @@ use std::{
 
 /// Part of each cache key. Raise it when results change their meaning, so that old and new results
 /// are never compared.
-const ENGINE: u32 = 3;
+const RESULTS_VERSION: u32 = 3;
 /// The number of verdicts that the cache keeps.
 const MAX_VERDICTS: usize = 500;
 
@@ -95,17 +95,17 @@ impl DockerImages {
 
     /// Returns the name and id of each Docker image that a run of this deployment may start.
     pub(super) fn ids_for(&self, state: &DeploymentState) -> BTreeSet<(String, String)> {
-        let mut ids = self.of_set(&state.needed);
+        let mut ids = self.ids_for_manifests(&state.needed_objects);
         if state.has_guarantees || state.rendered.subject.runs_applications() {
-            ids.extend(self.of_set(&state.rendered.set));
+            ids.extend(self.ids_for_manifests(&state.rendered.set));
         }
         for variant in state.variants.values() {
-            ids.extend(self.of_set(variant));
+            ids.extend(self.ids_for_manifests(variant));
         }
         ids
     }
 
-    fn of_set(&self, set: &ManifestSet) -> BTreeSet<(String, String)> {
+    fn ids_for_manifests(&self, set: &ManifestSet) -> BTreeSet<(String, String)> {
         let mut ids = BTreeSet::new();
         let Some(docker) = &self.docker else { return ids };
 
@@ -219,7 +219,7 @@ fn machine_key() -> impl Hash {
     let paths = [env::current_exe().ok(), which::which("redis-server").ok()];
     let programs = paths.map(|path| size_and_mtime(&path?));
     let tools = NODE_PROGRAMS.map(|name| which::which(name).is_ok());
-    (ENGINE, crate::base::build::VERSION, programs, tools, cached_images())
+    (RESULTS_VERSION, crate::base::build::VERSION, programs, tools, cached_images())
 }
 
 /// Returns the size and modification time of a program, which change when another version is
@@ -312,7 +312,7 @@ mod tests {
             let images =
                 DockerImages { docker: Some(Docker::by(program)), ids: RefCell::default() };
             assert_eq!(
-                images.of_set(&set),
+                images.ids_for_manifests(&set),
                 BTreeSet::from([("shop-web".to_owned(), id.to_owned())])
             );
         }

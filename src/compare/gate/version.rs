@@ -134,7 +134,7 @@ impl VersionCheckout {
     pub(super) fn selection(&self, request: &GateRequest<'_>) -> Selection {
         let mut selection =
             request.selection.for_copy(&self.folder, &self.other_folder, request.current_folder);
-        selection.charts.rendered.clone_from(&self.selected_releases);
+        selection.charts.rendered_releases.clone_from(&self.selected_releases);
         Selection { trust: self.trust.clone(), ..selection }
     }
 
@@ -161,7 +161,7 @@ impl VersionCheckout {
     }
 
     /// Strips the temporary folders, whose names differ from run to run, off a path.
-    pub(super) fn portable<'p>(&self, path: &'p Path) -> &'p Path {
+    pub(super) fn without_temporary_folder<'p>(&self, path: &'p Path) -> &'p Path {
         path.strip_prefix(&self.built_in_folder)
             .or_else(|_| path.strip_prefix(&self.top))
             .unwrap_or(path)
@@ -183,7 +183,7 @@ impl VersionCheckout {
     }
 
     /// Returns the same error without the temporary folders in its message.
-    pub(super) fn reworded(&self, error: &CommandError) -> CommandError {
+    pub(super) fn without_temporary_paths(&self, error: &CommandError) -> CommandError {
         CommandError { exit: error.exit, error: anyhow::anyhow!(self.describe(error)) }
     }
 

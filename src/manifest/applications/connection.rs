@@ -214,7 +214,7 @@ impl AppConnection {
         let setting_name =
             if setting.name.is_empty() { "an argument".into() } else { setting.name.clone() };
         Self {
-            clients: vec![workload.object.subject()],
+            clients: vec![workload.object.report_name()],
             doubtful: BTreeSet::new(),
             workload: workload.object.key(),
             labels: workload.labels().clone(),
@@ -665,10 +665,10 @@ fn reached_redis<'s>(
 /// show both, the test uses its own credentials.
 fn sentinel_login(configured: &ConfiguredAddress<'_>, redis_login: &ClientLogin) -> ClientLogin {
     match configured.sentinel_password.and_then(ContainerSetting::known_value) {
-        Some(password) if *redis_login != ClientLogin::Ours && !password.is_empty() => {
+        Some(password) if *redis_login != ClientLogin::TestCredentials && !password.is_empty() => {
             ClientLogin::Given { user: None, password: password.into() }
         }
-        _ => ClientLogin::Ours,
+        _ => ClientLogin::TestCredentials,
     }
 }
 

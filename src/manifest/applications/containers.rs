@@ -114,7 +114,7 @@ impl ApplicationAnalysis {
 
         let has_no_address = connections.iter().all(|connection| connection.address.is_empty());
         if has_no_address && let Some((redis, purpose)) = client.implied_queue(network) {
-            self.hints.entry(redis).or_default().push(vec![purpose]);
+            self.purpose_hints.entry(redis).or_default().push(vec![purpose]);
         }
 
         if !connections.is_empty() && only_forms_cluster(network.set, client.container) {
@@ -171,7 +171,7 @@ impl ApplicationAnalysis {
                 let purposes = client.uses(network, configured, addresses);
                 if !purposes.is_empty() || !configured.only_mentions_a_cache() {
                     for redis in &connection.redis {
-                        self.hints.entry(redis.clone()).or_default().push(purposes.clone());
+                        self.purpose_hints.entry(redis.clone()).or_default().push(purposes.clone());
                     }
                 }
             }
@@ -268,7 +268,7 @@ fn may_set_redis_up(set: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
         }
     }
 
-    let has_tools = products::mentions_redis_with(&text, "-cli")
+    let has_tools = products::mentions_redis_with_suffix(&text, "-cli")
         || ["kubectl", "operator"].iter().any(|word| text.contains(word));
     let may_be_server = container.image().family().is_some()
         || container.ports().iter().any(|port| [REDIS_PORT, SENTINEL_PORT].contains(port));

@@ -11,7 +11,7 @@
 use super::{
     AppConnection, ConnectionFaultKind,
     client::ClientEvidence,
-    destination::{NOT_ELSEWHERE, RedisNetwork},
+    destination::{HOST_NOT_DEPLOYED_ELSEWHERE, RedisNetwork},
 };
 use crate::manifest::{FactSource, ObjectKey, Place, redis::roles::Redis};
 use std::collections::{HashMap, HashSet};
@@ -158,7 +158,7 @@ fn choose_intended_redis(
     };
 
     if let Some(fault) = &mut connection.fault
-        && fault.source == FactSource::inferred(NOT_ELSEWHERE)
+        && fault.source == FactSource::inferred(HOST_NOT_DEPLOYED_ELSEWHERE)
     {
         fault.source = FactSource::Written;
     }

@@ -34,7 +34,7 @@ const SERVICE_CREATOR_KINDS: [&str; 2] = ["helm", "application"];
 
 /// The assumption behind reporting a missing host whose name resembles no Service of a Redis. It is
 /// dropped if no client reaches that Redis.
-pub(super) const NOT_ELSEWHERE: &str =
+pub(super) const HOST_NOT_DEPLOYED_ELSEWHERE: &str =
     "the application uses this host and no other files deploy it";
 
 /// The result of resolving a host name.
@@ -432,7 +432,7 @@ impl<'s> RedisNetwork<'s> {
         let source = if is_misspelled {
             absence_source
         } else if absence_source == FactSource::Written {
-            FactSource::inferred(NOT_ELSEWHERE)
+            FactSource::inferred(HOST_NOT_DEPLOYED_ELSEWHERE)
         } else {
             return Destination::Unknown(format!(
                 "there is no {kind} {name}, and its network may have other hosts"
@@ -522,7 +522,7 @@ impl<'s> RedisNetwork<'s> {
         Destination::Missing {
             why,
             namespace: service.namespace().into(),
-            source: FactSource::written_if(has_name_of_server, NOT_ELSEWHERE),
+            source: FactSource::written_if(has_name_of_server, HOST_NOT_DEPLOYED_ELSEWHERE),
         }
     }
 

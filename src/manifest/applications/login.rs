@@ -45,7 +45,7 @@ pub(crate) enum ClientLogin {
         password: String,
     },
     /// The manifests do not show the credentials, so the test uses its own.
-    Ours,
+    TestCredentials,
 }
 
 impl ClientLogin {
@@ -76,7 +76,7 @@ impl ConfiguredLogin {
 
     fn unknown(why: &str) -> Self {
         let why_unknown = Some(format!("its password was not tested: {why}"));
-        Self { login: ClientLogin::Ours, why_unknown }
+        Self { login: ClientLogin::TestCredentials, why_unknown }
     }
 }
 
@@ -88,7 +88,7 @@ pub(super) fn read(
     redis: &Redis,
 ) -> ConfiguredLogin {
     if may_only_wait_for_port(configured) {
-        return ConfiguredLogin::known(ClientLogin::Ours);
+        return ConfiguredLogin::known(ClientLogin::TestCredentials);
     }
 
     let address = &configured.address;
@@ -96,7 +96,7 @@ pub(super) fn read(
     let password = credential(address.password.as_deref(), configured.password, redis);
     let (Some(user), Some(password)) = (user, password) else {
         if client.settings.iter().any(|setting| has_same_secret(setting, redis)) {
-            return ConfiguredLogin::known(ClientLogin::Ours);
+            return ConfiguredLogin::known(ClientLogin::TestCredentials);
         }
         return ConfiguredLogin::unknown("no file holds it");
     };
@@ -351,7 +351,7 @@ pub(super) fn fault(
     redis: &Redis,
 ) -> Option<ConnectionFault> {
     let password = match login {
-        ClientLogin::Ours => return None,
+        ClientLogin::TestCredentials => return None,
         ClientLogin::Anonymous => None,
         ClientLogin::Given { password, .. } => Some(password.as_str()),
     };

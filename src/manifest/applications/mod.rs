@@ -26,7 +26,7 @@ mod workers;
 use self::{client::ClientContainer, destination::RedisNetwork, policies::UndecidedLink};
 use super::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload,
-    redis::{relevant::left_alone, roles::Redis},
+    redis::{relevant::describe_unrelated_objects, roles::Redis},
     render::compose::{ComposeNames, Development},
 };
 use crate::base::redact::Redactor;
@@ -56,7 +56,7 @@ pub(crate) struct ApplicationAnalysis {
     /// For each Redis workload, the indices of its entries in `connections`.
     by_redis: HashMap<ObjectKey, Vec<usize>>,
     /// For each Redis workload, one list of purposes per address that leads to it.
-    hints: HashMap<ObjectKey, Vec<Vec<RedisPurpose>>>,
+    purpose_hints: HashMap<ObjectKey, Vec<Vec<RedisPurpose>>>,
     /// The restore of each Redis workload that has one.
     restores: HashMap<ObjectKey, Restore>,
     /// The workloads that have an address of a Redis.
@@ -92,7 +92,7 @@ pub(crate) struct RedisUsage {
     /// `None` if the use of the Redis is unknown.
     pub(crate) purpose: Option<RedisPurpose>,
     /// The evidence that one client uses the Redis as a cache, whatever the others do.
-    pub(crate) cache: Option<RedisPurpose>,
+    pub(crate) cache_evidence: Option<RedisPurpose>,
     pub(crate) restore: Option<Restore>,
     /// Why the NetworkPolicies that isolate the Redis are not all that decides who can reach it.
     pub(crate) unknown_policy: Option<String>,
@@ -120,10 +120,10 @@ impl RedisUsage {
 
     /// Whether the user or a setting of a client says that the Redis is a cache, which grows until
     /// it is full.
-    pub(crate) fn is_written_cache(&self) -> bool {
+    pub(crate) fn is_explicit_cache(&self) -> bool {
         self.purpose
             .as_ref()
-            .is_some_and(|purpose| purpose.kind == Use::Cache && purpose.is_written())
+            .is_some_and(|purpose| purpose.kind == Use::Cache && purpose.is_explicit())
     }
 
     /// Whether a client or the user shows that the data of the Redis must be kept.
@@ -234,7 +234,7 @@ impl ApplicationAnalysis {
         hides_findings: bool,
     ) -> RedisUsage {
         let key = &redis.server.id.workload;
-        let hints = self.hints.get(key).map_or(&[][..], Vec::as_slice);
+        let hints = self.purpose_hints.get(key).map_or(&[][..], Vec::as_slice);
         let purpose = match (stated, self.evident_cache(redis)) {
             // The command `gate` may have stated this use in place of the config file. So the
             // purpose keeps the evidence from the manifests.
@@ -245,7 +245,7 @@ impl ApplicationAnalysis {
             (None, _) => uses::infer(hints, redis),
         };
 
-        let is_written = purpose.as_ref().is_some_and(RedisPurpose::is_written);
+        let is_written = purpose.as_ref().is_some_and(RedisPurpose::is_explicit);
         let development = self.for_development.get(key).copied().filter(|development_sign| {
             hides_findings && development_sign.outweighs(stated.is_some(), is_written)
         });
@@ -254,7 +254,11 @@ impl ApplicationAnalysis {
             development,
             connections: self.connections_to(key).into_iter().cloned().collect(),
             purpose,
-            cache: hints.iter().flatten().find(|purpose| purpose.kind == Use::Cache).cloned(),
+            cache_evidence: hints
+                .iter()
+                .flatten()
+                .find(|purpose| purpose.kind == Use::Cache)
+                .cloned(),
             restore: self.restores.get(key).cloned(),
             unknown_policy: self.unknown_policies.get(&key.namespace).cloned(),
             undecided_links: self.undecided_links.get(&key.namespace).cloned().unwrap_or_default(),
@@ -265,7 +269,7 @@ impl ApplicationAnalysis {
 
     /// Returns the evidence for a cache, if every client and the Redis itself agree on that use.
     pub(crate) fn evident_cache(&self, redis: &Redis) -> Option<&RedisPurpose> {
-        uses::evident_cache(self.hints.get(&redis.server.id.workload)?, redis)
+        uses::evident_cache(self.purpose_hints.get(&redis.server.id.workload)?, redis)
     }
 
     /// Whether the manifests restore this Redis from a backup.
@@ -287,7 +291,7 @@ impl ApplicationAnalysis {
         let related: HashSet<ObjectKey> =
             index.relevant_with(roles, self.clients.iter()).map(Object::key).collect();
         let unrelated = set.objects.iter().filter(|object| !related.contains(&object.key()));
-        left_alone(unrelated.map(Object::kind))
+        describe_unrelated_objects(unrelated.map(Object::kind))
     }
 
     /// Returns one client workload for each connection to this Redis, and the objects that decide
@@ -357,7 +361,7 @@ impl ApplicationAnalysis {
         }
 
         let mut uses = BTreeSet::new();
-        for (redis, hints) in &self.hints {
+        for (redis, hints) in &self.purpose_hints {
             for purpose in hints.iter().flatten() {
                 uses.insert((redis, purpose.kind.to_string()));
             }
@@ -366,7 +370,7 @@ impl ApplicationAnalysis {
         let restores: BTreeSet<_> = self
             .restores
             .iter()
-            .map(|(redis, restore)| (redis, &restore.file, restore.converts))
+            .map(|(redis, restore)| (redis, &restore.file, restore.converts_snapshot))
             .collect();
         let hash =
             BuildHasherDefault::<DefaultHasher>::default().hash_one((connections, uses, restores));

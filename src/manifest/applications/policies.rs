@@ -79,7 +79,7 @@ pub(super) fn access(
         return ingress_blocked(policy, client, port);
     }
 
-    let egress_policies = client_pod.policies(set, Direction::Egress);
+    let egress_policies = client_pod.isolating_policies(set, Direction::Egress);
     let lacks_dns = !may_allow_dns(&egress_policies) && !client_pod.may_get_dns_from_plugin(set);
     if lacks_dns && let Some(policy) = egress_policies.first() {
         return egress_blocked(policy, "DNS server");
@@ -115,7 +115,7 @@ pub(super) fn partly_enforced_by_namespace(
 
         let plugin_policy = Direction::BOTH
             .into_iter()
-            .filter(|direction| !pod.policies(set, *direction).is_empty())
+            .filter(|direction| !pod.isolating_policies(set, *direction).is_empty())
             .find_map(|direction| pod.plugin_policy(set, direction));
         if let Some(policy) = plugin_policy {
             reasons.insert(pod.namespace.to_owned(), plugin_policy_message(policy));

@@ -20,13 +20,13 @@ const OUTPUT_OPTIONS: [&str; 6] = [">", "-o", "-O", "--output", "--file", "--rdb
 #[derive(Clone, Debug)]
 pub(crate) struct Restore {
     /// The container as reports name it: `init container restore`, or `Job shop/restore`.
-    pub(crate) by: String,
+    pub(crate) container_title: String,
     pub(crate) place: Place,
     /// The name of the snapshot file that the container writes.
     pub(crate) file: String,
     /// Whether the container converts the snapshot to an append-only file, or starts a Redis
     /// itself.
-    pub(crate) converts: bool,
+    pub(crate) converts_snapshot: bool,
 }
 
 /// A workload's volume that uses a PersistentVolumeClaim.
@@ -101,7 +101,7 @@ pub(super) fn find(
             continue;
         }
 
-        let title = mount.workload.object.subject();
+        let title = mount.workload.object.report_name();
         for container in mount.workload.containers() {
             if let Some(restore) = find_in_container(index, redis, &container, mount.volume, &title)
             {
@@ -137,10 +137,10 @@ fn find_in_container(
             let snapshot = format!("{data_directory}/{name}");
             if written_files(&text).any(|path| path == snapshot) {
                 return Some(Restore {
-                    by: title.to_owned(),
+                    container_title: title.to_owned(),
                     place: script.place,
                     file: name.to_owned(),
-                    converts: converts_snapshot(&text),
+                    converts_snapshot: converts_snapshot(&text),
                 });
             }
         }
@@ -189,7 +189,7 @@ fn substitute_variables(mut script: String, variables: &[Variable]) -> String {
 fn converts_snapshot(script: &str) -> bool {
     let lowercase = script.to_lowercase();
     written_files(script).any(|path| path.contains("appendonly"))
-        || products::mentions_redis_with(&lowercase, "-server ")
+        || products::mentions_redis_with_suffix(&lowercase, "-server ")
         || lowercase.contains("set appendonly")
 }
 

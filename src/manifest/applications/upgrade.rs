@@ -5,8 +5,8 @@
 //! An old client may therefore meet the new Redis, and a new client the old Redis.
 //!
 //! The [`Dial`] of a connection holds the parameters with which a test client makes the same
-//! connection: hosts, database, TLS and login. The login [`ClientLogin::Ours`] means that the
-//! manifests do not show the credentials, so the test uses its own.
+//! connection: hosts, database, TLS and login. The login [`ClientLogin::TestCredentials`] means
+//! that the manifests do not show the credentials, so the test uses its own.
 
 use super::{AppConnection, ApplicationAnalysis, ClientLogin, Dial, connection::Outdated};
 use crate::manifest::{
@@ -110,7 +110,7 @@ fn running_workloads<'n>(
         // Changed variables are certain to be outdated. For changed files, that is an assumption.
         let source =
             FactSource::written_if(has_other_variables, "it reads its files only at its start");
-        running.insert(workload.object.subject(), RunningWorkload { workload, source });
+        running.insert(workload.object.report_name(), RunningWorkload { workload, source });
     }
     running
 }
@@ -192,9 +192,8 @@ impl Dial {
     /// only one version shows is taken to be the same in both.
     fn login_towards(&self, new: &Self) -> ClientLogin {
         match (&self.login, &new.login) {
-            (ClientLogin::Ours, _) | (ClientLogin::Given { .. }, ClientLogin::Ours) => {
-                new.login.clone()
-            }
+            (ClientLogin::TestCredentials, _)
+            | (ClientLogin::Given { .. }, ClientLogin::TestCredentials) => new.login.clone(),
             _ => self.login.clone(),
         }
     }
@@ -296,7 +295,7 @@ impl ApplicationAnalysis {
         for connection in &self.connections {
             let Some(dial) = connection.working_dial() else { continue };
             let is_undecidable = match &dial.login {
-                ClientLogin::Ours => true,
+                ClientLogin::TestCredentials => true,
                 ClientLogin::Anonymous => false,
                 // A Job may create the user in the running Redis.
                 ClientLogin::Given { user: Some(_), .. } if has_job => true,
@@ -333,7 +332,7 @@ impl ApplicationAnalysis {
         let mut keys: BTreeSet<ObjectKey> = dials.map(|dial| dial.service.clone()).collect();
 
         for workload in set.workloads() {
-            if !clients.contains(&workload.object.subject()) {
+            if !clients.contains(&workload.object.report_name()) {
                 continue;
             }
 

@@ -104,7 +104,7 @@ pub(crate) enum UseOrigin {
 
 impl RedisPurpose {
     /// Whether the user or a setting of a client states this use.
-    pub(crate) fn is_written(&self) -> bool {
+    pub(crate) fn is_explicit(&self) -> bool {
         matches!(self.origin, UseOrigin::Stated | UseOrigin::Client)
     }
 
@@ -247,7 +247,7 @@ impl ClientContainer<'_> {
         statement: &str,
         place: &Place,
     ) -> RedisPurpose {
-        let evidence = format!("{} {statement}", self.container.workload.object.subject());
+        let evidence = format!("{} {statement}", self.container.workload.object.report_name());
         RedisPurpose::inferred(redis_use, origin, &evidence, place)
     }
 
@@ -475,7 +475,7 @@ pub(super) fn infer(
         .iter()
         .flatten()
         .filter(|purpose| purpose.kind != Use::Cache)
-        .min_by_key(|purpose| (!purpose.is_written(), purpose.kind != Use::Queue));
+        .min_by_key(|purpose| (!purpose.is_explicit(), purpose.kind != Use::Queue));
     if let Some(purpose) = purpose_needing_data {
         return Some(purpose.clone());
     }

@@ -52,7 +52,7 @@ pub(crate) struct WorkerApplication {
     /// The Redis workloads that it uses. Empty if the manifests do not say which.
     redis: ObjectKeys,
     /// The workloads that start with it, including itself.
-    pub(crate) needs: ObjectKeys,
+    pub(crate) needed_workloads: ObjectKeys,
     /// The workloads that it needs and that the user has not allowed to start.
     pub(crate) forbidden: ObjectKeys,
 }
@@ -72,7 +72,7 @@ impl Workers {
         let links = links_by_application(&index, &roles);
         let all = choose_workers(set, request, &links);
 
-        let started = all.iter().flat_map(|worker| &worker.needs);
+        let started = all.iter().flat_map(|worker| &worker.needed_workloads);
         let objects = index.relevant_with(&roles, started).cloned().collect();
         Self { all, set: ManifestSet { objects, remarks: set.remarks.clone() } }
     }
@@ -98,7 +98,7 @@ impl Workers {
             .iter()
             .filter(|object| object.is_called(name))
             .map(Object::key)
-            .any(|key| self.all.iter().any(|worker| worker.needs.contains(&key)))
+            .any(|key| self.all.iter().any(|worker| worker.needed_workloads.contains(&key)))
     }
 
     /// Returns a text that changes whenever a worker, or anything that it needs, changes.
@@ -150,7 +150,7 @@ fn choose_workers(
         workers.push(WorkerApplication {
             key: key.clone(),
             redis: application.redis.clone(),
-            needs,
+            needed_workloads: needs,
             forbidden,
         });
     }
@@ -261,7 +261,7 @@ fn used_redis(
         internal.iter().flat_map(|connection| connection.redis.clone()).collect();
     // The keys of `hints` are the Redis workloads for which purposes, such as a queue, were
     // recorded.
-    redis.extend(applications.hints.into_keys());
+    redis.extend(applications.purpose_hints.into_keys());
 
     let may_use_redis = !internal.is_empty() || (connections.is_empty() && has_redis_backend);
     if redis.is_empty() && may_use_redis {
@@ -394,7 +394,7 @@ mod tests {
         );
         let line = |worker: &WorkerApplication| {
             worker
-                .needs
+                .needed_workloads
                 .iter()
                 .fold(format!("{}:", worker.key.name), |line, key| format!("{line} {}", key.name))
         };

@@ -12,7 +12,7 @@ use crate::{
         render::{
             compose,
             kustomization::Kustomization,
-            load::blocking,
+            load::run_blocking,
             plan::{RenderPlan, is_chart, plain_files},
             release::{Release, chart_of_values},
             sources::{sources, sources_of_plan},
@@ -49,7 +49,7 @@ impl fmt::Display for CandidateKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CandidateRole {
     /// It stands alone, and is always loaded.
-    Own,
+    Standalone,
     /// A kustomization above includes it. It is loaded only if that kustomization fails.
     Part,
     /// Overlays build on it. It is loaded only if one of them fails.
@@ -66,7 +66,7 @@ pub(crate) struct DeploymentCandidate {
     /// Usually one path. Compose files and plain manifests can have several, in the order of `-f`.
     pub(crate) paths: Vec<PathBuf>,
     /// Files outside the path that define objects which its Redis needs.
-    pub(crate) with: Vec<PathBuf>,
+    pub(crate) supporting_files: Vec<PathBuf>,
     pub(super) role: CandidateRole,
     /// The files to read. `None` stands for everything at the path.
     pub(super) plan: Option<RenderPlan>,
@@ -124,8 +124,8 @@ impl DeploymentCandidate {
         Self {
             kind,
             paths: vec![path.to_owned()],
-            with: Vec::new(),
-            role: CandidateRole::Own,
+            supporting_files: Vec::new(),
+            role: CandidateRole::Standalone,
             plan: None,
             has_default_override: false,
         }
@@ -163,7 +163,7 @@ impl DeploymentCandidate {
     pub(crate) fn arguments(&self) -> Vec<String> {
         let mut arguments: Vec<String> =
             self.paths.iter().map(|path| path_argument(path)).collect();
-        for file in &self.with {
+        for file in &self.supporting_files {
             arguments.extend(["--with".to_owned(), path_argument(file)]);
         }
         arguments
@@ -193,7 +193,7 @@ impl DeploymentCandidate {
     }
 
     /// Returns the folders that a kustomization builds on. Other kinds have none.
-    pub(super) fn parts(&self, root: &BaseFolder) -> Vec<PathBuf> {
+    pub(super) fn base_folders(&self, root: &BaseFolder) -> Vec<PathBuf> {
         match Kustomization::read(&self.folder(), root) {
             Ok(Some(kustomization)) if self.kind == CandidateKind::Kustomization => {
                 kustomization.bases()
@@ -206,7 +206,8 @@ impl DeploymentCandidate {
     pub(super) fn is_among(&self, paths: &BTreeSet<PathBuf>) -> bool {
         match &self.plan {
             Some(plan) if self.kind == CandidateKind::Manifests && !plan.files.is_empty() => {
-                let mut own_files = plan.files.iter().filter(|file| !self.with.contains(file));
+                let mut own_files =
+                    plan.files.iter().filter(|file| !self.supporting_files.contains(file));
                 own_files.all(|file| paths.contains(&files::normalize_path(file)))
             }
             _ => paths.contains(&self.folder()),
@@ -276,7 +277,7 @@ impl DeploymentCandidate {
             loaded,
             roles: Roles::default(),
             redis: Vec::new(),
-            same: Vec::new(),
+            equivalent_overlays: Vec::new(),
             fingerprint: None,
         };
         find_redis(&mut deployment, is_alone);
@@ -297,7 +298,7 @@ impl DeploymentCandidate {
                 let paths = self.paths.clone();
                 let trust = options.trust.clone();
                 let load_compose = move || ManifestSet::load_compose(&paths, String::new(), &trust);
-                blocking(self.path(), load_compose).await
+                run_blocking(self.path(), load_compose).await
             }
             None => ManifestSet::load_without_roles(self.path(), options).await,
         }
@@ -315,7 +316,7 @@ fn find_redis(deployment: &mut DiscoveredDeployment, is_alone: bool) {
         .redis
         .iter()
         .filter_map(|redis| index.get(&redis.server.id.workload))
-        .map(Object::subject)
+        .map(Object::report_name)
         .collect();
 
     let has_server = roles.servers().next().is_some();

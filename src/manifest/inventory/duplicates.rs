@@ -30,7 +30,7 @@ pub(super) fn merge_duplicates(
         let covering =
             same_redis.iter().copied().find(|&index| covers_findings(&kept[index], &deployment));
         if let Some(index) = covering {
-            kept[index].same.push(deployment.candidate);
+            kept[index].equivalent_overlays.push(deployment.candidate);
         } else {
             same_redis.push(kept.len());
             kept.push(deployment);
@@ -77,10 +77,10 @@ fn finding_inputs(deployment: &DiscoveredDeployment) -> Vec<FindingInputs> {
             development: usage.development,
             used_as: usage.kind(),
             needs_data: usage.needs_data(),
-            is_declared_cache: usage.is_written_cache(),
+            is_declared_cache: usage.is_explicit_cache(),
             stays_down_after_reboot: workload.runs_unattended()
                 && workload.missing_restart_policy().is_some(),
-            has_open_port: workload.open_port().is_some(),
+            has_open_port: workload.published_redis_port_place().is_some(),
         });
     }
     inputs
@@ -93,6 +93,7 @@ fn defining_file(deployment: &DiscoveredDeployment) -> Option<Arc<PathBuf>> {
         return deployment.candidate.paths.first().cloned().map(Arc::new);
     }
     let (set, _) = deployment.loaded.as_ref().ok()?;
-    let redis = set.objects.iter().find(|object| deployment.redis.contains(&object.subject()))?;
+    let redis =
+        set.objects.iter().find(|object| deployment.redis.contains(&object.report_name()))?;
     Some(redis.place.file.clone())
 }

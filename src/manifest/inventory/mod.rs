@@ -58,7 +58,7 @@ pub(crate) struct DiscoveredDeployment {
     /// Compose.
     pub(crate) redis: Vec<String>,
     /// Other overlays that give the same Redis.
-    pub(crate) same: Vec<DeploymentCandidate>,
+    pub(crate) equivalent_overlays: Vec<DeploymentCandidate>,
     /// Equal for overlays that give the same Redis. `None` if no Redis or Sentinel was loaded.
     fingerprint: Option<String>,
 }
@@ -73,7 +73,7 @@ pub(crate) struct Inventory {
     pub(crate) without_redis: Vec<String>,
     /// The sets that were read and have no Redis. Plain files are among them only if the path has
     /// no deployment for Kubernetes.
-    pub(crate) others: Vec<ManifestSet>,
+    pub(crate) sets_without_redis: Vec<ManifestSet>,
     /// The paths that the user gave.
     pub(crate) paths: Vec<PathBuf>,
 }
@@ -141,7 +141,7 @@ impl Inventory {
         let bare_charts = charts_without_values(&deployments, options);
         scan.remarks.extend(unused_values::remark(&bare_charts, &scan.unused_values, root));
 
-        if !scan.is_named {
+        if !scan.is_named_by_user {
             mark_failures_untested(&mut deployments);
         }
         let mut deployments = duplicates::merge_duplicates(deployments);
@@ -154,7 +154,7 @@ impl Inventory {
                 sentences.extend(turned_off.first().cloned());
                 self.without_redis.push(sentences.join("; "));
             }
-            [sole] if sole.same.is_empty() => sole.name = name,
+            [sole] if sole.equivalent_overlays.is_empty() => sole.name = name,
             _ => {}
         }
 
@@ -168,7 +168,8 @@ impl Inventory {
         Ok(())
     }
 
-    /// Moves the sets without a Redis from `deployments` and from `scan` to [`Self::others`].
+    /// Moves the sets without a Redis from `deployments` and from `scan` to
+    /// [`Self::sets_without_redis`].
     fn move_sets_without_redis(
         &mut self,
         deployments: &mut Vec<DiscoveredDeployment>,
@@ -176,12 +177,12 @@ impl Inventory {
         options: &LoadOptions,
     ) {
         // The files of `--with` may have the Redis of a candidate that the user named.
-        let may_get_redis = scan.is_named && !options.charts.with.is_empty();
+        let may_get_redis = scan.is_named_by_user && !options.charts.with.is_empty();
         if !may_get_redis {
             for deployment in deployments.extract_if(.., |deployment| !deployment.concerns_redis())
             {
                 if let Ok((set, _)) = deployment.loaded {
-                    self.others.push(set);
+                    self.sets_without_redis.push(set);
                 }
             }
         }
@@ -192,7 +193,7 @@ impl Inventory {
             let objects = plain_sets.flat_map(|set| set.objects).collect();
             let mut set = ManifestSet { objects, remarks: Vec::new() };
             set.finalize();
-            self.others.push(set);
+            self.sets_without_redis.push(set);
         }
     }
 }
@@ -204,7 +205,7 @@ fn skip_unrelated_failures(
     scan: &mut Scan,
     options: &LoadOptions,
 ) {
-    if scan.is_named {
+    if scan.is_named_by_user {
         return;
     }
 
@@ -279,7 +280,7 @@ fn mark_failures_untested(deployments: &mut [DiscoveredDeployment]) {
     let is_sole = deployments.len() == 1;
     for deployment in deployments {
         let Err(error) = &deployment.loaded else { continue };
-        if is_sole && !is_of_this_machine(error) {
+        if is_sole && !may_be_caused_by_this_machine(error) {
             continue;
         }
 
@@ -300,7 +301,7 @@ fn mark_failures_untested(deployments: &mut [DiscoveredDeployment]) {
 }
 
 /// Whether the manifests may be right, and only cannot be rendered on this machine.
-fn is_of_this_machine(error: &ManifestError) -> bool {
+fn may_be_caused_by_this_machine(error: &ManifestError) -> bool {
     error.is_template()
         || matches!(
             error,
@@ -324,7 +325,7 @@ async fn load_all(
     let mut pending = std::mem::take(&mut scan.candidates);
     let is_alone = pending.len() == 1;
     let mut wave: Vec<DeploymentCandidate> =
-        pending.extract_if(.., |candidate| candidate.role == CandidateRole::Own).collect();
+        pending.extract_if(.., |candidate| candidate.role == CandidateRole::Standalone).collect();
 
     let mut deployments: Vec<DiscoveredDeployment> = Vec::new();
     loop {
@@ -377,7 +378,7 @@ fn parts_of_failed(deployments: &[DiscoveredDeployment], root: &BaseFolder) -> B
     deployments
         .iter()
         .filter(|deployment| deployment.loaded.is_err())
-        .flat_map(|deployment| deployment.candidate.parts(root))
+        .flat_map(|deployment| deployment.candidate.base_folders(root))
         .collect()
 }
 
@@ -409,7 +410,7 @@ fn applied_paths(deployments: &[DiscoveredDeployment]) -> BTreeSet<PathBuf> {
     deployments
         .iter()
         .filter_map(DiscoveredDeployment::releases)
-        .flat_map(|releases| releases.followed.iter().chain(&releases.used))
+        .flat_map(|releases| releases.followed_paths.iter().chain(&releases.used_paths))
         .cloned()
         .collect()
 }
@@ -463,7 +464,7 @@ fn without_redundant_failures(
     let mut deployments = without_bare_charts(deployments, root);
     for deployment in &mut deployments {
         let Ok((_, releases)) = &mut deployment.loaded else { continue };
-        for (folder, subject) in &releases.unread {
+        for (folder, subject) in &releases.unread_folders {
             if is_covered_by_own_load(folder, &failed_by_folder) {
                 releases.untested.retain(|untested| untested.subject != *subject);
             }
@@ -528,15 +529,15 @@ impl DiscoveredDeployment {
     /// Returns the files and folders that the deployment is made from.
     pub(crate) fn sources(&self, options: &LoadOptions) -> BTreeSet<PathBuf> {
         let mut sources = BTreeSet::new();
-        for candidate in self.same.iter().chain([&self.candidate]) {
+        for candidate in self.equivalent_overlays.iter().chain([&self.candidate]) {
             sources.extend(candidate.sources(options));
         }
 
         if let Some(releases) = self.releases() {
-            for path in &releases.followed {
+            for path in &releases.followed_paths {
                 sources.extend(super::sources(path, options));
             }
-            sources.extend(releases.referred.iter().cloned());
+            sources.extend(releases.referred_paths.iter().cloned());
         }
         sources
     }

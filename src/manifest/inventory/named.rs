@@ -40,7 +40,7 @@ impl NamedPath {
         for file in plain_files(path, root)? {
             let text =
                 files::read_text(&file, root).ok().filter(|text| !may_declare_release(text))?;
-            set.read_in(&text, &files::normalize_path(&file)).ok()?;
+            set.add_file_text(&text, &files::normalize_path(&file)).ok()?;
         }
         let written_count = set.objects.len();
         set.finalize();
@@ -88,7 +88,7 @@ impl NamedPath {
     }
 
     /// Whether a script of this path's replicas may look for a Redis of the other path.
-    fn may_follow(&self, other: &Self) -> bool {
+    fn may_replicate_from(&self, other: &Self) -> bool {
         let mut texts = Vec::new();
         for replica in self.roles.redis.iter().filter(|redis| redis.replicates) {
             let id = &replica.server.id;
@@ -220,5 +220,5 @@ fn is_complete(
     all_paths
         .iter()
         .filter(|other| other.path != named.path)
-        .all(|other| missing.is_disjoint(&other.keys) && !named.may_follow(other))
+        .all(|other| missing.is_disjoint(&other.keys) && !named.may_replicate_from(other))
 }

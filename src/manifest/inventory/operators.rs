@@ -22,7 +22,7 @@ pub(crate) async fn load_for_api_group(
     }
 
     let is_repository_root = false;
-    let tree = walk(top, is_repository_root, root)?.tree;
+    let tree = walk(top, is_repository_root, root)?.listing;
     let mut paths = BTreeSet::new();
     for file in &tree.files {
         // A file that cannot be read is not part of an operator that can run.

@@ -101,7 +101,7 @@ impl PlainFile {
         }
 
         let mut set = ManifestSet::default();
-        if let Err(error) = set.read_in(&text, &files::normalize_path(path)) {
+        if let Err(error) = set.add_file_text(&text, &files::normalize_path(path)) {
             return Some(Self::broken(path, text, &error, options));
         }
 
@@ -298,7 +298,7 @@ fn seems_to_define(text: &str, key: &ObjectKey) -> bool {
 }
 
 /// Whether all Redis servers and releases are in a single file or subfolder of `top`.
-pub(super) fn is_in_one_part(top: &Path, files: &[PlainFile]) -> bool {
+pub(super) fn is_redis_in_one_entry(top: &Path, files: &[PlainFile]) -> bool {
     let entries: BTreeSet<PathBuf> = files
         .iter()
         .filter(|file| !file.is_supporting())
@@ -624,7 +624,7 @@ fn build_candidate(
         name = &version.path;
     }
     DeploymentCandidate {
-        with: supporting_paths.into_iter().collect(),
+        supporting_files: supporting_paths.into_iter().collect(),
         plan: Some(plan),
         ..DeploymentCandidate::new(CandidateKind::Manifests, name)
     }

@@ -199,7 +199,7 @@ impl<'t> RenderedPaths<'t> {
     fn kustomization_role(&self, folder: &Path, top: &Path) -> CandidateRole {
         let normal_folder = files::normalize_path(folder);
         if !self.kustomize.referenced.contains(&normal_folder) {
-            return CandidateRole::Own;
+            return CandidateRole::Standalone;
         }
 
         let below_top = folder.strip_prefix(top).unwrap_or(folder);
@@ -208,7 +208,7 @@ impl<'t> RenderedPaths<'t> {
         } else if self.kustomize.included_subfolders.contains(&normal_folder) {
             CandidateRole::Part
         } else {
-            CandidateRole::Own
+            CandidateRole::Standalone
         }
     }
 

@@ -144,7 +144,7 @@ impl ScratchCopy {
 
         for source in &candidate.sources(options) {
             let original = source.under(options.root());
-            if original.is_file() && options.trust.is_inside(source) {
+            if original.is_file() && options.trust.is_inside_repository(source) {
                 let target = copy.copied_path(source);
                 fs::create_dir_all(target.with_file_name(""))?;
                 fs::write(target, fs::read(original)?)?;
@@ -168,7 +168,7 @@ impl ScratchCopy {
             self.redirect(&mut plan.files);
         }
         self.redirect(&mut candidate.paths);
-        self.redirect(&mut candidate.with);
+        self.redirect(&mut candidate.supporting_files);
         candidate
     }
 

@@ -50,7 +50,7 @@ pub(super) struct Scan {
     /// The files that seem to hold Helm values, but that no release, kustomization or chart reads.
     pub(super) unused_values: Vec<PathBuf>,
     /// Whether the user named the only candidate. Its errors are then always reported.
-    pub(super) is_named: bool,
+    pub(super) is_named_by_user: bool,
     counts: FileCounts,
 }
 
@@ -85,7 +85,7 @@ impl Scan {
 
         let is_repository_root = !allow_whole_folder || top.join(".git").under(root).exists();
         let walked = walk(top, is_repository_root, root)?;
-        let tree = &walked.tree;
+        let tree = &walked.listing;
         let rendered = RenderedPaths::read(top, tree, &options.trust);
         let SortedFiles { compose_files, mut plain_files, releases, release_inputs } =
             SortedFiles::read(top, tree, &walked.ignored, &rendered, options);
@@ -108,7 +108,7 @@ impl Scan {
             // If there are Compose files, the name of the folder stands for those too. Plain files
             // whose Redis is in one file or subfolder are then named after that instead.
             let has_own_name =
-                !compose_files.is_empty() && plain::is_in_one_part(top, &plain_files);
+                !compose_files.is_empty() && plain::is_redis_in_one_entry(top, &plain_files);
             let may_use_folder = allow_whole_folder && !has_own_name;
             scan.candidates.extend(plain::candidates(top, &plain_files, &rendered, may_use_folder));
         }
@@ -127,7 +127,7 @@ impl Scan {
     }
 
     fn with_named_candidate(candidate: DeploymentCandidate) -> Self {
-        Self { candidates: vec![candidate], is_named: true, ..Self::default() }
+        Self { candidates: vec![candidate], is_named_by_user: true, ..Self::default() }
     }
 
     /// Scans a path that is one deployment. Only a chart is searched, for unused values files.
@@ -140,7 +140,7 @@ impl Scan {
         if path.join("Chart.yaml").under(root).is_file()
             && let Ok(walked) = walk(path, is_repository_root, root)
         {
-            let tree = &walked.tree;
+            let tree = &walked.listing;
             let rendered = RenderedPaths::read(path, tree, &options.trust);
             scan.unused_values =
                 unused_values::find_unused(&tree.files, &rendered, &BTreeSet::new(), root);
@@ -167,8 +167,10 @@ impl Scan {
         plain_files: &[PlainFile],
         root: &BaseFolder,
     ) -> Result<bool, ManifestError> {
-        let mut standalone =
-            self.candidates.iter_mut().filter(|candidate| candidate.role == CandidateRole::Own);
+        let mut standalone = self
+            .candidates
+            .iter_mut()
+            .filter(|candidate| candidate.role == CandidateRole::Standalone);
         let (Some(candidate), None) = (standalone.next(), standalone.next()) else {
             return Ok(false);
         };
@@ -256,7 +258,7 @@ impl Scan {
 
     /// Returns the message for a path that has no Redis: what was searched and what was skipped.
     pub(super) fn no_redis_message(&self, name: &str) -> String {
-        let searched = if self.is_named {
+        let searched = if self.is_named_by_user {
             "none of its containers runs one".to_owned()
         } else {
             format!("looked at {}", self.counts.describe())
@@ -280,7 +282,7 @@ fn is_installed(candidate: &DeploymentCandidate, installed_paths: &BTreeSet<Path
     let is_listed = |path: &Path| !path.as_os_str().is_empty() && installed_paths.contains(path);
     let folder = candidate.folder();
 
-    if candidate.role == CandidateRole::Own && candidate.kind != CandidateKind::Chart {
+    if candidate.role == CandidateRole::Standalone && candidate.kind != CandidateKind::Chart {
         folder.ancestors().any(is_listed)
     } else {
         is_listed(&folder)

@@ -58,7 +58,7 @@ impl Survey {
         for group in named::groups(paths, options) {
             let mut scan = Scan::for_arguments(&group, options)?;
             scan.candidates.retain(|candidate| {
-                matches!(candidate.role, CandidateRole::Own | CandidateRole::Declared)
+                matches!(candidate.role, CandidateRole::Standalone | CandidateRole::Declared)
             });
 
             if let [candidate] = scan.candidates.as_slice()
@@ -125,7 +125,7 @@ impl Survey {
     /// Returns every chart of the repository, with or without a Redis.
     pub(crate) fn charts(root: &BaseFolder) -> Result<Vec<PathBuf>, ManifestError> {
         let is_repository_root = true;
-        let tree = walk(Path::new("."), is_repository_root, root)?.tree;
+        let tree = walk(Path::new("."), is_repository_root, root)?.listing;
         Ok(tree.charts.iter().map(|chart| files::normalize_path(chart)).collect())
     }
 }
@@ -133,7 +133,7 @@ impl Survey {
 impl DeploymentCandidate {
     /// Whether nothing else in the tree applies this candidate.
     pub(crate) fn stands_alone(&self) -> bool {
-        self.role == CandidateRole::Own
+        self.role == CandidateRole::Standalone
     }
 
     /// Returns the paths at which loading begins.

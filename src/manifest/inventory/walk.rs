@@ -44,13 +44,14 @@ pub(crate) fn is_in_excluded_folder(file: &Path) -> bool {
 /// Returns the Markdown files of a repository, except those that git ignores.
 pub(crate) fn markdown_files(top: &Path) -> Result<Vec<PathBuf>, ManifestError> {
     let is_repository_root = true;
-    let WalkResult { tree, ignored, .. } = walk(top, is_repository_root, BaseFolder::CURRENT)?;
+    let WalkResult { listing: tree, ignored, .. } =
+        walk(top, is_repository_root, BaseFolder::CURRENT)?;
     Ok(tree.markdown_files.into_iter().filter(|file| !ignored.contains(file)).collect())
 }
 
 /// The result of [`walk`].
 pub(super) struct WalkResult {
-    pub(super) tree: FolderListing,
+    pub(super) listing: FolderListing,
     /// The paths that git ignores. Ignored files are still listed in `tree`.
     pub(super) ignored: HashSet<PathBuf>,
     /// The folders that the current user cannot read.
@@ -81,7 +82,7 @@ pub(super) fn walk(
         is_readable
     })?;
 
-    Ok(WalkResult { tree, ignored, unreadable_folders: unreadable.into_inner() })
+    Ok(WalkResult { listing: tree, ignored, unreadable_folders: unreadable.into_inner() })
 }
 
 /// Whether to list a manifest file. Files of development tools are left out.

@@ -8,7 +8,7 @@ use crate::manifest::Place;
 use std::{io::ErrorKind, path::PathBuf};
 
 /// The end of the error message for a file that is still an unrendered template.
-pub(in crate::manifest) const TEMPLATE: &str =
+pub(in crate::manifest) const TEMPLATE_HINT: &str =
     "; this is a template: render it first (`helm template … > rendered.yaml`)";
 
 /// The Linux error number for a loop of symbolic links. It has no stable name in the standard
@@ -184,7 +184,7 @@ impl ManifestError {
 
     /// Whether the file is invalid YAML because it is an unrendered template.
     pub(crate) fn is_template(&self) -> bool {
-        matches!(self, Self::NotYaml { words: message, .. } if message.ends_with(TEMPLATE))
+        matches!(self, Self::NotYaml { words: message, .. } if message.ends_with(TEMPLATE_HINT))
     }
 
     /// Returns the location that the error is about.

@@ -6,7 +6,7 @@
 
 use super::{
     json::{map, text},
-    workload::{POD_INDEX, POD_NAME},
+    workload::{POD_INDEX_LABEL, POD_NAME_LABEL},
 };
 use crate::{
     base::root::BaseFolder,
@@ -130,7 +130,7 @@ impl<'s> ObjectIndex<'s> {
 
     /// Returns the objects in the namespace of `referrer` that `value` names. Each entry of
     /// `name_fields` is a kind, and the pointer at which `value` may name an object of that kind.
-    pub(in crate::manifest) fn referred_to(
+    pub(in crate::manifest) fn referenced_objects(
         &self,
         referrer: &Object,
         value: &Value,
@@ -163,7 +163,7 @@ impl<'s> ObjectIndex<'s> {
         // No pod template has the labels that identify one pod of a StatefulSet.
         let rarest = map(&selector.json, labels_pointer)
             .iter()
-            .filter(|(name, _)| *name != POD_NAME && *name != POD_INDEX)
+            .filter(|(name, _)| *name != POD_NAME_LABEL && *name != POD_INDEX_LABEL)
             .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)))
             .map(|label| self.workloads_with(&LabelKey { namespace, label: Some(label) }))
             .min_by_key(|workloads| workloads.len());
@@ -201,13 +201,13 @@ pub(in crate::manifest) fn selected_pod_labels(
 ) -> Option<Map<String, Value>> {
     let wanted_labels = map(&service.json, "/spec/selector");
     let selects_one_pod =
-        wanted_labels.contains_key(POD_NAME) || wanted_labels.contains_key(POD_INDEX);
+        wanted_labels.contains_key(POD_NAME_LABEL) || wanted_labels.contains_key(POD_INDEX_LABEL);
     if !selects_one_pod || workload.object.kind() != "StatefulSet" {
         return None;
     }
 
     // A pod name shows which StatefulSet is meant, even if that does not have the pod yet.
-    let labels_of_pods = match wanted_labels.get(POD_NAME) {
+    let labels_of_pods = match wanted_labels.get(POD_NAME_LABEL) {
         Some(pod_name) => {
             let (_, ordinal) = pod_name.as_str()?.rsplit_once('-')?;
             vec![workload.labels_of_pod(ordinal.parse().ok()?)]

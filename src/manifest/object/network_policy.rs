@@ -14,11 +14,11 @@ use super::{
     json::{self, list, map, text},
     plugin_policy::{
         self,
-        labels::{Match, is_added_later},
+        labels::{Match, is_added_by_controller},
         traffic::{PolicyEffect, Traffic},
     },
     pointer, selector,
-    workload::number,
+    workload::as_port_number,
 };
 use crate::manifest::{Object, ObjectIndex, Place, Workload};
 use serde_json::{Map, Value, json};
@@ -27,7 +27,7 @@ use std::{ops::RangeInclusive, sync::LazyLock};
 const DNS_PORT: u16 = 53;
 
 /// The cluster's DNS pod, with the labels and ports that it has on kind, k3s and elsewhere.
-pub(crate) static NAME_SERVER: LazyLock<Value> = LazyLock::new(|| {
+pub(crate) static DNS_POD: LazyLock<Value> = LazyLock::new(|| {
     let ports = json!([
         { "name": "dns", "containerPort": DNS_PORT, "protocol": "UDP" },
         { "name": "dns-tcp", "containerPort": DNS_PORT, "protocol": "TCP" },
@@ -124,7 +124,7 @@ impl<'a> PolicyPod<'a> {
     }
 
     /// Returns the standard NetworkPolicies of a set that isolate this pod.
-    pub(crate) fn policies(
+    pub(crate) fn isolating_policies(
         &self,
         index: &'a ObjectIndex<'_>,
         direction: Direction,
@@ -172,13 +172,13 @@ impl<'a> PolicyPod<'a> {
         let effect = self.plugin_effect_on_dns(index);
         effect.isolates != Match::No
             && effect.allows == Match::No
-            && !may_allow_dns(&self.policies(index, Direction::Egress))
+            && !may_allow_dns(&self.isolating_policies(index, Direction::Egress))
     }
 
     fn plugin_effect_on_dns(&self, index: &ObjectIndex<'_>) -> PolicyEffect {
         let dns_query = Traffic {
             direction: Direction::Egress,
-            own: self,
+            own_pod: self,
             peer: None,
             protocol: "UDP",
             port: DNS_PORT,
@@ -214,14 +214,14 @@ impl<'a> PolicyPod<'a> {
     /// Whether the peer of a rule matches this pod. `Maybe` if that depends on the cluster.
     fn matches_peer(&self, peer: &Value, policy_namespace: &str) -> Match {
         // Pod addresses, and the labels that controllers add, are known only in a cluster.
-        if !peer["ipBlock"].is_null() || is_added_later(&peer["podSelector"].to_string()) {
+        if !peer["ipBlock"].is_null() || is_added_by_controller(&peer["podSelector"].to_string()) {
             return Match::Maybe;
         }
 
         let reasons = self.peer_mismatches(peer, policy_namespace);
         if reasons.is_empty() {
             Match::Yes
-        } else if reasons.iter().any(|reason| self.holds_in_any_cluster(reason)) {
+        } else if reasons.iter().any(|reason| self.is_certain_mismatch(reason)) {
             Match::No
         } else {
             Match::Maybe
@@ -229,7 +229,7 @@ impl<'a> PolicyPod<'a> {
     }
 
     /// Whether the mismatch is certain, whatever cluster the manifests are applied to.
-    fn holds_in_any_cluster(&self, reason: &PeerMismatch) -> bool {
+    fn is_certain_mismatch(&self, reason: &PeerMismatch) -> bool {
         match reason {
             // If no file defines the namespace, only its name is known. Even that is uncertain for
             // `default`, because manifests without a namespace may be applied to any.
@@ -292,8 +292,8 @@ pub(crate) fn port_ranges(rule_port: &Value, pod_spec: &Value) -> Vec<RangeInclu
         return named_port_ranges(port, protocol(rule_port), pod_spec);
     }
 
-    let Some(first) = number(port) else { return Vec::new() };
-    let last = number(&rule_port["endPort"]).unwrap_or(first);
+    let Some(first) = as_port_number(port) else { return Vec::new() };
+    let last = as_port_number(&rule_port["endPort"]).unwrap_or(first);
     vec![first..=last]
 }
 
@@ -307,7 +307,7 @@ fn named_port_ranges(
     containers
         .flat_map(|container| list(container, "/ports"))
         .filter(|port| port["name"] == *name && protocol(port) == wanted_protocol)
-        .filter_map(|port| number(&port["containerPort"]))
+        .filter_map(|port| as_port_number(&port["containerPort"]))
         .map(|port_number| port_number..=port_number)
         .collect()
 }
@@ -335,7 +335,7 @@ pub(crate) fn may_allow_dns(policies: &[&Object]) -> bool {
 }
 
 fn rule_covers_dns(rule: &Value) -> bool {
-    let pod_spec = &NAME_SERVER["spec"];
+    let pod_spec = &DNS_POD["spec"];
     ["udp", "tcp"].iter().any(|protocol| rule_covers_port(rule, pod_spec, protocol, DNS_PORT))
 }
 
@@ -374,7 +374,7 @@ pub(crate) fn decide<'a>(
 
     // A plugin policy selects the pod. Estimate whether all policies together allow the connection.
     let traffic =
-        Traffic { direction, own: selected_pod, peer: Some(peer_pod), protocol: "TCP", port };
+        Traffic { direction, own_pod: selected_pod, peer: Some(peer_pod), protocol: "TCP", port };
     let plugin_effect = plugin_policy::effect(&index.plugin_policies, &traffic);
     let seems_allowed = match standard_decision {
         PolicyDecision::Denied(_) if plugin_effect.allows == Match::No => return standard_decision,
@@ -411,7 +411,7 @@ fn decide_by_standard_policies<'a>(
     port: u16,
 ) -> PolicyDecision<'a> {
     let server = if direction == Direction::Ingress { selected_pod } else { peer_pod };
-    let policies = selected_pod.policies(index, direction);
+    let policies = selected_pod.isolating_policies(index, direction);
     let Some(&first_policy) = policies.first() else { return PolicyDecision::Open };
 
     let rules = policies.iter().flat_map(|policy| list(&policy.json, direction.rules_pointer()));

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 /// In a map with at most this many keys, a linear search is faster than hashing.
-pub(in crate::manifest) const FEW_KEYS: usize = 16;
+pub(in crate::manifest) const MAX_KEYS_FOR_LINEAR_SEARCH: usize = 16;
 
 /// Turns a key into a token: `~` becomes `~0`, and `/` becomes `~1`.
 #[must_use]
@@ -30,7 +30,7 @@ pub fn join(pointer: &str, key: &str) -> String {
 /// Like [`join`], but in place.
 pub(in crate::manifest) fn push(pointer: &mut String, key: &str) {
     pointer.push('/');
-    if plain_length(key) == key.len() {
+    if unescaped_prefix_length(key) == key.len() {
         pointer.push_str(key);
     } else {
         pointer.push_str(&escape(key));
@@ -55,7 +55,7 @@ pub(in crate::manifest) fn push_index(pointer: &mut String, index: usize) {
 
 /// Returns the number of bytes before the first `/` or `~`. It uses a plain loop, because keys are
 /// too short for `str::find` to pay off.
-fn plain_length(text: &str) -> usize {
+fn unescaped_prefix_length(text: &str) -> usize {
     let bytes = text.as_bytes();
     let mut length = 0;
     while length < bytes.len() && !matches!(bytes[length], b'/' | b'~') {
@@ -97,7 +97,7 @@ pub(crate) fn get<'v>(root: &'v Value, pointer: &str) -> Option<&'v Value> {
     let mut rest = pointer;
     while let [b'/', ..] = rest.as_bytes() {
         let tokens = &rest[1..];
-        let (token, after_token) = tokens.split_at(plain_length(tokens));
+        let (token, after_token) = tokens.split_at(unescaped_prefix_length(tokens));
         if let [b'~', ..] = after_token.as_bytes() {
             return get_with_escapes(value, tokens);
         }
@@ -133,7 +133,7 @@ fn child<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
 #[inline]
 pub(in crate::manifest) fn field<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
     let fields = value.as_object()?;
-    if fields.len() > FEW_KEYS {
+    if fields.len() > MAX_KEYS_FOR_LINEAR_SEARCH {
         return fields.get(key);
     }
     // This is a linear search: see `FEW_KEYS`.

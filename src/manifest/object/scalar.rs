@@ -5,7 +5,7 @@ use serde_json::{Number, Value};
 
 /// Returns the value of a plain scalar, or `None` if JSON cannot represent it (`.inf`, `.nan`).
 pub(in crate::manifest) fn resolve(text: &str) -> Option<Value> {
-    if is_word(text) {
+    if is_certainly_string(text) {
         return Some(text.into());
     }
     match text {
@@ -16,7 +16,7 @@ pub(in crate::manifest) fn resolve(text: &str) -> Option<Value> {
 }
 
 /// Whether a plain scalar is certainly a string: it neither begins like a number nor is a keyword.
-pub(in crate::manifest) fn is_word(text: &str) -> bool {
+pub(in crate::manifest) fn is_certainly_string(text: &str) -> bool {
     let begins_like_number = matches!(text.as_bytes(), [b'0'..=b'9' | b'+' | b'-' | b'.', ..]);
     if begins_like_number {
         return false;
@@ -41,7 +41,7 @@ fn keyword(text: &str) -> Option<Value> {
 
 /// Whether the text is a boolean only in YAML 1.1, like `yes` or `off`. YAML 1.2, and most readers,
 /// take it for a string.
-pub(in crate::manifest) fn is_old_boolean(text: &str) -> bool {
+pub(in crate::manifest) fn is_yaml_1_1_boolean(text: &str) -> bool {
     // Every boolean that only YAML 1.1 has is shorter than `true`.
     text.len() < "true".len() && matches!(keyword(text), Some(Value::Bool(_)))
 }

@@ -55,7 +55,7 @@ fn compare_integers(label: Option<&Value>, bound: Option<&Value>) -> Option<Orde
 
 /// Whether a pod or its template has an anti-affinity or a spread constraint that selects its own
 /// labels.
-pub(crate) fn is_spread(pod: &Value) -> bool {
+pub(crate) fn spreads_its_pods(pod: &Value) -> bool {
     spreading_terms(pod).any(|term| matches(&term["labelSelector"], labels(pod)))
 }
 

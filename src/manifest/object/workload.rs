@@ -9,10 +9,10 @@ use crate::manifest::{ImageRef, ManifestSet, Object};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// With this label and [`POD_INDEX`], a Service can select one pod of a StatefulSet. The controller
-/// adds both, so no pod template has them.
-pub(in crate::manifest) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
-pub(super) const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
+/// With this label and [`POD_INDEX_LABEL`], a Service can select one pod of a StatefulSet. The
+/// controller adds both, so no pod template has them.
+pub(in crate::manifest) const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+pub(super) const POD_INDEX_LABEL: &str = "apps.kubernetes.io/pod-index";
 
 /// An object with a pod template, or a pod.
 #[derive(Clone, Copy, Debug)]
@@ -92,8 +92,8 @@ impl<'s> Workload<'s> {
     /// Returns the labels of one pod of a StatefulSet.
     pub(super) fn labels_of_pod(&self, ordinal: u64) -> Map<String, Value> {
         let mut labels = self.labels().clone();
-        labels.insert(POD_NAME.into(), format!("{}-{ordinal}", self.object.name()).into());
-        labels.insert(POD_INDEX.into(), ordinal.to_string().into());
+        labels.insert(POD_NAME_LABEL.into(), format!("{}-{ordinal}", self.object.name()).into());
+        labels.insert(POD_INDEX_LABEL.into(), ordinal.to_string().into());
         labels
     }
 
@@ -225,7 +225,7 @@ impl<'s> Container<'s> {
     #[must_use]
     pub fn port_named(&self, name: &str) -> Option<u16> {
         let port = json::list(self.json, "/ports").iter().find(|port| has_name(port, name))?;
-        number(port.get("containerPort")?)
+        as_port_number(port.get("containerPort")?)
     }
 
     /// Returns the numbers of the declared container ports, in order.
@@ -233,7 +233,7 @@ impl<'s> Container<'s> {
     pub fn ports(&self) -> Vec<u16> {
         json::list(self.json, "/ports")
             .iter()
-            .filter_map(|port| number(pointer::field(port, "containerPort")?))
+            .filter_map(|port| as_port_number(pointer::field(port, "containerPort")?))
             .collect()
     }
 }
@@ -243,7 +243,7 @@ fn has_name(value: &Value, name: &str) -> bool {
 }
 
 /// Returns the value as a port number, if it is an integer in that range.
-pub(in crate::manifest) fn number(value: &Value) -> Option<u16> {
+pub(in crate::manifest) fn as_port_number(value: &Value) -> Option<u16> {
     value.as_u64().and_then(|number| u16::try_from(number).ok())
 }
 

@@ -16,7 +16,7 @@ use crate::manifest::{
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-const DEFAULT: &str = "default";
+const DEFAULT_NAMESPACE: &str = "default";
 const NAMESPACE_FIELD: &str = "/metadata/namespace";
 const MAX_NAMESPACE_LENGTH: usize = 63;
 
@@ -42,7 +42,7 @@ struct ObjectNeededByServer {
 impl Object {
     /// Whether the object is in `default` only because its file names no namespace.
     fn lacks_namespace(&self) -> bool {
-        self.namespace() == DEFAULT && !self.places.contains_key(NAMESPACE_FIELD)
+        self.namespace() == DEFAULT_NAMESPACE && !self.places.contains_key(NAMESPACE_FIELD)
     }
 
     /// Whether `kubectl apply -n` would decide the object's namespace.
@@ -71,13 +71,13 @@ impl Object {
 impl ManifestSet {
     /// Like [`Self::finalize`], for objects that `kubectl apply` sends and that belong to no
     /// release. `given_namespace` is the namespace that the user has named.
-    pub(in crate::manifest) fn settle_in(
+    pub(in crate::manifest) fn finalize_with_namespace(
         &mut self,
         given_namespace: Option<&str>,
         is_kustomized: bool,
     ) {
         let states_default_namespace =
-            self.objects.iter().any(|object| object.namespace() == DEFAULT);
+            self.objects.iter().any(|object| object.namespace() == DEFAULT_NAMESPACE);
         if let Some(namespace) = given_namespace {
             for object in &mut self.objects {
                 if object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind()) {
@@ -145,7 +145,7 @@ impl ManifestSet {
     }
 
     fn objects_in_default(&self) -> impl Iterator<Item = &Object> {
-        self.objects.iter().filter(|object| object.namespace() == DEFAULT)
+        self.objects.iter().filter(|object| object.namespace() == DEFAULT_NAMESPACE)
     }
 
     /// Whether `namespace` already has an object with the kind and name of one in `default`.
@@ -174,7 +174,7 @@ impl ManifestSet {
         let can_move_objects = self.objects_in_default().next().is_some()
             && self.objects_in_default().all(Object::follows_namespace_flag);
         if !can_move_objects
-            || self.workloads().all(|workload| workload.object.namespace() == DEFAULT)
+            || self.workloads().all(|workload| workload.object.namespace() == DEFAULT_NAMESPACE)
         {
             return Vec::new();
         }
@@ -187,14 +187,14 @@ impl ManifestSet {
         let mut needed = Vec::new();
         for namespace in server_namespaces {
             // After a name clash, the moved object would replace the one that is already there.
-            if namespace == DEFAULT || self.has_name_clash(&index, namespace) {
+            if namespace == DEFAULT_NAMESPACE || self.has_name_clash(&index, namespace) {
                 continue;
             }
 
             let needed_keys = self.keys_needed_in(namespace);
             for (position, object) in self.objects.iter().enumerate() {
                 let moved_key = ObjectKey { namespace: namespace.to_owned(), ..object.key() };
-                if object.namespace() == DEFAULT && needed_keys.contains(&moved_key) {
+                if object.namespace() == DEFAULT_NAMESPACE && needed_keys.contains(&moved_key) {
                     needed.push(ObjectNeededByServer { position, namespace: moved_key.namespace });
                 }
             }
@@ -248,8 +248,10 @@ impl ManifestSet {
         let index = ObjectIndex::new(self);
         let roles =
             Roles { clients: Vec::new(), exporters: Vec::new(), ..Roles::from_index(&index) };
-        let servers: Vec<&Server> =
-            roles.servers().filter(|server| server.id.workload.namespace == DEFAULT).collect();
+        let servers: Vec<&Server> = roles
+            .servers()
+            .filter(|server| server.id.workload.namespace == DEFAULT_NAMESPACE)
+            .collect();
         if !has_several_pods(&servers) {
             return None;
         }
@@ -281,7 +283,7 @@ impl ManifestSet {
             .collect();
         namespaces_in_host_names(self.objects_in_default(), &services)
             .iter()
-            .any(|mention| mention.namespace != DEFAULT)
+            .any(|mention| mention.namespace != DEFAULT_NAMESPACE)
     }
 
     /// Whether something speaks against the namespace in the host names of these Services.
@@ -299,7 +301,7 @@ impl ManifestSet {
         // host names may be left over from a tutorial.
         let is_expected_in_default = namespaces_in_host_names(self.objects_in_default(), services)
             .iter()
-            .any(|mention| mention.namespace == DEFAULT);
+            .any(|mention| mention.namespace == DEFAULT_NAMESPACE);
 
         has_name_clash || is_expected_in_default || self.is_misspelt(namespace, services)
     }
@@ -308,10 +310,10 @@ impl ManifestSet {
     /// `default`, a declared namespace, or one in a client's address.
     fn is_misspelt(&self, namespace: &str, services: &BTreeSet<&str>) -> bool {
         let mut declared: BTreeSet<&str> = self.objects.iter().map(Object::namespace).collect();
-        declared.insert(DEFAULT);
+        declared.insert(DEFAULT_NAMESPACE);
         declared.extend(self.of_kind("Namespace").map(Object::name));
         if declared.contains(namespace) {
-            return namespace == DEFAULT;
+            return namespace == DEFAULT_NAMESPACE;
         }
 
         let mentions = namespaces_in_host_names(self.objects.iter(), services);
@@ -352,7 +354,7 @@ fn server_dependencies(server: &Server, index: &ObjectIndex<'_>, roles: &Roles) 
         .collect();
     for service in roles.servers().flat_map(|other| &other.services) {
         let is_master = server.configured_masters().any(|host| is_host_of(host, &service.key.name));
-        if is_master || calls.iter().any(|call| call.names(service)) {
+        if is_master || calls.iter().any(|call| call.names_service(service)) {
             keys.push(service.key.clone());
         }
     }
@@ -530,13 +532,13 @@ spec:
 {more}"
         );
         let mut set = ManifestSet::default();
-        set.read_in(&text, "a.yaml".as_ref()).expect("manifests");
-        set.settle_in(stated, false);
+        set.add_file_text(&text, "a.yaml".as_ref()).expect("manifests");
+        set.finalize_with_namespace(stated, false);
 
         assert_eq!([set.objects[0].namespace(), set.objects[1].namespace()], [expected; 2]);
         assert_eq!(
             set.inferred_namespace().map(|(_, place)| place.line),
-            (expected != DEFAULT).then_some(8)
+            (expected != DEFAULT_NAMESPACE).then_some(8)
         );
     }
 
@@ -568,7 +570,7 @@ spec:
              {name}}}{spec}}}\n---\n{more}"
         );
         let mut set = ManifestSet::default();
-        set.read_in(&text, "a.yaml".as_ref()).expect("manifests");
+        set.add_file_text(&text, "a.yaml".as_ref()).expect("manifests");
         set
     }
 
@@ -598,7 +600,7 @@ spec:
         #[case] expected: &str,
     ) {
         let mut set = beside_stated(kind, name, more);
-        set.settle_in(None, false);
+        set.finalize_with_namespace(None, false);
 
         assert_eq!(set.objects[1].namespace(), expected);
         let start = format!("{kind} {name} states no namespace");
@@ -619,7 +621,7 @@ spec:
         #[case] expected: &str,
     ) {
         let mut set = beside_stated("Service", "peers", "");
-        set.settle_in(stated, is_kustomized);
+        set.finalize_with_namespace(stated, is_kustomized);
         assert_eq!(set.objects[1].namespace(), expected);
     }
 

@@ -20,7 +20,7 @@ pub(in crate::manifest) struct JobLibrary {
     pub(in crate::manifest) needs_redis: bool,
 }
 
-pub(in crate::manifest) const ALL: &[JobLibrary] = &[
+pub(in crate::manifest) const JOB_LIBRARIES: &[JobLibrary] = &[
     JobLibrary {
         name: "sidekiq",
         keywords: &["sidekiq"],
@@ -91,7 +91,9 @@ pub(in crate::manifest) const DEPENDENCY_FILES: [&str; 9] = [
 
 /// Returns the first library that is named in the words of a command or of a setting's name.
 pub(in crate::manifest) fn named_by(words: &[String]) -> Option<&'static JobLibrary> {
-    ALL.iter().find(|library| library.keywords.iter().any(|keyword| has_keyword(words, keyword)))
+    JOB_LIBRARIES
+        .iter()
+        .find(|library| library.keywords.iter().any(|keyword| has_keyword(words, keyword)))
 }
 
 fn has_keyword(words: &[String], keyword: &str) -> bool {
@@ -109,7 +111,7 @@ pub(in crate::manifest) fn find_in_folder(
 ) -> Option<(&'static JobLibrary, Place)> {
     for name in DEPENDENCY_FILES {
         let path = files::normalize_path(&folder.join(name));
-        if !trust.is_inside(&path) {
+        if !trust.is_inside_repository(&path) {
             continue;
         }
 
@@ -136,7 +138,7 @@ fn find_in_text(text: &str) -> Option<(&'static JobLibrary, u64)> {
 }
 
 fn library_for_package(package: &str) -> Option<&'static JobLibrary> {
-    ALL.iter().find(|library| library.packages.contains(&package))
+    JOB_LIBRARIES.iter().find(|library| library.packages.contains(&package))
 }
 
 /// Whether a `package.json` or `composer.json` needs the package other than for development.

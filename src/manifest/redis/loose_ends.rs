@@ -34,7 +34,7 @@ const REDIS_PORT: u16 = 6379;
 pub(crate) enum LooseEnd<'s> {
     /// Redis reads no config file, although the ConfigMap `holder` has one under `key`. No pod uses
     /// that ConfigMap.
-    SpareConfig { holder: &'s Object, key: &'s str },
+    UnusedConfig { holder: &'s Object, key: &'s str },
     /// The pod needs an object that no file has, or a key that the object lacks.
     Missing {
         reference: WorkloadReference,
@@ -59,7 +59,7 @@ struct UnusedConfigFile<'s> {
 /// Finds the loose ends of each Redis in a set. Facts about the whole set are computed once, when
 /// they are first needed.
 pub(crate) struct LooseEndFinder<'s> {
-    set: &'s ObjectIndex<'s>,
+    index: &'s ObjectIndex<'s>,
     roles: &'s Roles,
     /// Each file is listed under the workload of the first Redis in its namespace that reads no
     /// config file.
@@ -67,7 +67,7 @@ pub(crate) struct LooseEndFinder<'s> {
     /// The namespaces and names of the objects that pods refer to.
     referenced_names: OnceLock<HashSet<(String, String)>>,
     /// The custom resources from which a controller generates a Secret, by the key of that Secret.
-    makers: OnceLock<BTreeMap<ObjectKey, SecretGenerator>>,
+    secret_generators: OnceLock<BTreeMap<ObjectKey, SecretGenerator>>,
     /// By namespace, the name of a claim that is named for Redis and that no pod refers to.
     idle_claims: OnceLock<HashMap<&'s str, &'s str>>,
     /// By namespace, a Service that has the port of Redis and selects no pod.
@@ -82,11 +82,11 @@ pub(crate) struct LooseEndFinder<'s> {
 impl<'s> LooseEndFinder<'s> {
     pub(crate) fn new(index: &'s ObjectIndex<'s>, roles: &'s Roles) -> Self {
         Self {
-            set: index,
+            index,
             roles,
             unused_configs: OnceLock::new(),
             referenced_names: OnceLock::new(),
-            makers: OnceLock::new(),
+            secret_generators: OnceLock::new(),
             idle_claims: OnceLock::new(),
             idle_services: OnceLock::new(),
             has_client: OnceLock::new(),
@@ -100,7 +100,7 @@ impl<'s> LooseEndFinder<'s> {
     /// reference to something that does not exist.
     pub(crate) fn find(&self, redis: &Redis) -> Vec<LooseEnd<'s>> {
         let key = &redis.server.id.workload;
-        let object = self.set.get(key).filter(|object| !object.is_of_compose());
+        let object = self.index.get(key).filter(|object| !object.is_of_compose());
         let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
 
         let mut loose_ends = self.missing_references(&workload);
@@ -111,7 +111,7 @@ impl<'s> LooseEndFinder<'s> {
             if let Some(files) = unused_configs.get(key) {
                 for file in files {
                     loose_ends
-                        .push(LooseEnd::SpareConfig { holder: file.config_map, key: file.key });
+                        .push(LooseEnd::UnusedConfig { holder: file.config_map, key: file.key });
                 }
             }
         }
@@ -120,7 +120,7 @@ impl<'s> LooseEndFinder<'s> {
 
     /// Returns the workload's references to ConfigMaps, Secrets and claims.
     fn references(&self, workload: &Workload<'_>) -> Vec<WorkloadReference> {
-        let mut references = WorkloadReference::for_workload(self.set, workload);
+        let mut references = WorkloadReference::for_workload(self.index, workload);
         references.extend(WorkloadReference::by_sub_path(workload));
         references.extend(WorkloadReference::claims(workload));
         references.retain(|reference| !reference.to.name.is_empty());
@@ -132,9 +132,10 @@ impl<'s> LooseEndFinder<'s> {
         let mut seen = HashSet::new();
         let mut loose_ends = Vec::new();
         for reference in self.references(workload) {
-            let secret_generators =
-                self.makers.get_or_init(|| SecretGenerator::find_all(self.set.manifests));
-            match reference.is_met(self.set, secret_generators) {
+            let secret_generators = self
+                .secret_generators
+                .get_or_init(|| SecretGenerator::find_all(self.index.manifests));
+            match reference.is_satisfied_by(self.index, secret_generators) {
                 // The files provide the object, but not the key.
                 Some(false) if seen.insert((reference.to.clone(), reference.entry.clone())) => {
                     loose_ends.extend(self.missing_key(reference));
@@ -151,7 +152,7 @@ impl<'s> LooseEndFinder<'s> {
 
     /// Returns the loose end for a key that an existing ConfigMap or Secret lacks.
     fn missing_key(&self, reference: WorkloadReference) -> Option<LooseEnd<'s>> {
-        let object = self.set.get(&reference.to)?;
+        let object = self.index.get(&reference.to)?;
         let wanted_key = reference.entry.as_deref()?;
         let keys: Vec<_> = ["/data", "/stringData", "/binaryData"]
             .into_iter()
@@ -189,7 +190,7 @@ impl<'s> LooseEndFinder<'s> {
         }
         // An operator may create the object. It may also be missing only because the chart was
         // rendered with a made-up value or file, a stand-in.
-        if self.is_in_custom_resource(name) || self.set.manifests.lacks_by_stand_in(name) {
+        if self.is_in_custom_resource(name) || self.index.manifests.may_lack_due_to_stand_in(name) {
             return None;
         }
         Some(LooseEnd::Missing {
@@ -201,7 +202,7 @@ impl<'s> LooseEndFinder<'s> {
     /// Returns the name of an existing object that may have been meant instead of `name`: one that
     /// is spelt nearly the same, or else an unused Redis claim.
     fn similar_name(&self, kind: &'static str, namespace: &'s str, name: &str) -> Option<&'s str> {
-        for object in self.set.of_kind(kind, namespace) {
+        for object in self.index.of_kind(kind, namespace) {
             let other = object.name();
             if other.len().abs_diff(name.len()) <= 1 && is_typo_of(other, name) {
                 return Some(other);
@@ -222,7 +223,7 @@ impl<'s> LooseEndFinder<'s> {
         }
 
         let selecting_services: Vec<&'s Object> = self
-            .set
+            .index
             .selectors("Service", workload)
             .filter(|service| service_selects(service, workload))
             .collect();
@@ -268,14 +269,14 @@ impl<'s> LooseEndFinder<'s> {
             .any(|container| may_be_client(&container, server) || has_host_port(&container));
         let host_network = workload.object.at(&format!("{}/hostNetwork", workload.pod_spec()));
         let is_on_host_network = host_network == Some(&Value::Bool(true));
-        has_access_in_pod || is_on_host_network || !server.pod_services(self.set).is_empty()
+        has_access_in_pod || is_on_host_network || !server.pod_services(self.index).is_empty()
     }
 
     /// Whether a Service that selects no pod may get endpoints anyway. Endpoints may be written by
     /// hand, and a pod with permissions may add labels.
     fn may_get_endpoints(&self, service: &Object) -> bool {
         service.at("/spec/selector").is_none()
-            || !self.set.of_kind("RoleBinding", service.namespace()).is_empty()
+            || !self.index.of_kind("RoleBinding", service.namespace()).is_empty()
     }
 
     /// Whether a pod refers to the object, or a custom resource has its name.
@@ -293,7 +294,7 @@ impl<'s> LooseEndFinder<'s> {
 
     fn find_custom_resource_strings(&self) -> HashSet<&'s str> {
         let mut strings = Vec::new();
-        for object in &self.set.manifests.objects {
+        for object in &self.index.manifests.objects {
             if !is_built_in(object.api_version()) {
                 every_text(&object.json, &mut strings);
             }
@@ -303,13 +304,14 @@ impl<'s> LooseEndFinder<'s> {
 
     fn find_client(&self) -> bool {
         let mut containers =
-            self.roles.others.iter().filter_map(|id| self.set.get(&id.workload)?.at(&id.pointer));
+            self.roles.others.iter().filter_map(|id| self.index.get(&id.workload)?.at(&id.pointer));
         containers.any(|container| mentions_redis(&container["env"].to_string()))
     }
 
     fn find_idle_services(&self) -> HashMap<&'s str, &'s Object> {
         let mut idle = HashMap::new();
-        for service in self.set.manifests.objects.iter().filter(|object| object.kind() == "Service")
+        for service in
+            self.index.manifests.objects.iter().filter(|object| object.kind() == "Service")
         {
             let has_redis_port =
                 list(&service.json, "/spec/ports").iter().any(|port| port["port"] == REDIS_PORT);
@@ -317,7 +319,7 @@ impl<'s> LooseEndFinder<'s> {
                 continue;
             }
 
-            let candidates = self.set.selectable_workloads(service);
+            let candidates = self.index.selectable_workloads(service);
             if !candidates.iter().any(|workload| service_selects(service, workload)) {
                 idle.insert(service.namespace(), service);
             }
@@ -327,7 +329,7 @@ impl<'s> LooseEndFinder<'s> {
 
     fn find_referenced_names(&self) -> HashSet<(String, String)> {
         let mut referenced = HashSet::new();
-        for workload in self.set.manifests.workloads() {
+        for workload in self.index.manifests.workloads() {
             let namespace = workload.object.namespace();
             for reference in self.references(&workload) {
                 referenced.insert((namespace.to_owned(), reference.to.name));
@@ -345,7 +347,7 @@ impl<'s> LooseEndFinder<'s> {
 
     fn find_idle_claims(&self) -> HashMap<&'s str, &'s str> {
         let mut idle = HashMap::new();
-        for claim in self.set.manifests.objects.iter().filter(|object| object.kind() == CLAIM) {
+        for claim in self.index.manifests.objects.iter().filter(|object| object.kind() == CLAIM) {
             // A claim whose name ends with a number may be that of a claim template.
             let has_ordinal = claim.name().ends_with(|letter: char| letter.is_ascii_digit());
             if mentions_redis(claim.name()) && !has_ordinal && !self.is_used(claim) {
@@ -364,7 +366,7 @@ impl<'s> LooseEndFinder<'s> {
 
         let mut unused: HashMap<&'s ObjectKey, Vec<UnusedConfigFile<'s>>> = HashMap::new();
         let config_maps =
-            self.set.manifests.objects.iter().filter(|object| object.kind() == "ConfigMap");
+            self.index.manifests.objects.iter().filter(|object| object.kind() == "ConfigMap");
         for config_map in config_maps {
             let Some(&workload) = redis_by_namespace.get(config_map.namespace()) else { continue };
             for key in map(&config_map.json, "/data").keys() {

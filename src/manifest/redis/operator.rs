@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// The JSON pointer to the annotation that marks an object as created by an operator. The
 /// annotation holds `KIND/NAME` of the custom resource. A run waits for such an object instead of
 /// applying it.
-const MADE_FOR: &str = "/metadata/annotations/redis-conformance.io~1made-for";
+const OWNING_RESOURCE_POINTER: &str = "/metadata/annotations/redis-conformance.io~1made-for";
 pub(crate) const CRD: &str = "CustomResourceDefinition";
 
 /// The kinds that a workload or custom resource may refer to by name.
@@ -24,8 +24,8 @@ const REDIS_PORT: u16 = 6379;
 
 impl Object {
     /// Returns the custom resource for which an operator creates this object.
-    pub(crate) fn made_for(&self) -> Option<ObjectKey> {
-        let (kind, name) = self.str_at(MADE_FOR)?.split_once('/')?;
+    pub(crate) fn owning_custom_resource(&self) -> Option<ObjectKey> {
+        let (kind, name) = self.str_at(OWNING_RESOURCE_POINTER)?.split_once('/')?;
         Some(ObjectKey { kind: kind.into(), namespace: self.namespace().into(), name: name.into() })
     }
 
@@ -151,7 +151,7 @@ fn to_manifest(live: &Value, resource: &Object) -> Object {
         "labels": json::labels(live),
     });
     let owner = format!("{}/{}", resource.kind(), resource.name());
-    pointer::set(&mut manifest, MADE_FOR, owner.into());
+    pointer::set(&mut manifest, OWNING_RESOURCE_POINTER, owner.into());
 
     for field_pointer in ["/status", "/spec/clusterIPs", "/spec/volumeName"] {
         pointer::remove(&mut manifest, field_pointer);
@@ -250,6 +250,9 @@ mod tests {
             .servers()
             .map(|server| (server.services.len(), server.id.place.line))
             .collect();
-        assert_eq!((found, set.objects[0].made_for()), (vec![(1, 2)], Some(resource().key())));
+        assert_eq!(
+            (found, set.objects[0].owning_custom_resource()),
+            (vec![(1, 2)], Some(resource().key()))
+        );
     }
 }

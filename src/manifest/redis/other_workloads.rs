@@ -70,7 +70,9 @@ fn is_setup_job(workload: &Workload<'_>, index: &ObjectIndex<'_>, roles: &Roles)
 
 fn joins_cluster_nodes(index: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     let commands = Script::all_commands(index, container);
-    commands.iter().any(|command| CLUSTER_JOIN_COMMANDS.iter().any(|join| command.is_given(join)))
+    commands
+        .iter()
+        .any(|command| CLUSTER_JOIN_COMMANDS.iter().any(|join| command.contains_words(join)))
 }
 
 /// Whether all containers of the workload, apart from init containers, are exporters.

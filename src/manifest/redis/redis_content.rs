@@ -7,8 +7,8 @@
 use super::untested::is_operator_resource;
 use crate::{
     base::{
-        products::{mentions_redis, mentions_redis_with},
-        redact::names::{CREDENTIALS, holds},
+        products::{mentions_redis, mentions_redis_with_suffix},
+        redact::names::{CREDENTIALS, names_secret_of_kind},
         root::{BaseFolder, Under as _},
     },
     manifest::{
@@ -70,7 +70,7 @@ pub(in crate::manifest) fn may_declare_release(text: &str) -> bool {
 /// Whether a variable or option is a credential. A test may use any value for a credential, as long
 /// as all its readers get the same value.
 pub(in crate::manifest) fn is_password(name: &str) -> bool {
-    holds(name, CREDENTIALS)
+    names_secret_of_kind(name, CREDENTIALS)
 }
 
 /// Whether a file or folder belongs to a development tool, such as `.git`.
@@ -128,7 +128,7 @@ fn names_redis_server(line: &str) -> bool {
         return true;
     }
 
-    mentions_redis_with(line, "-server") && !line.starts_with('#')
+    mentions_redis_with_suffix(line, "-server") && !line.starts_with('#')
 }
 
 /// The parts of a file that configure a Redis server. They are only meant to be compared.

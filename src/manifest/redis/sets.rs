@@ -38,12 +38,12 @@ const ROLE_VARIABLES: [&str; 5] =
 
 impl ScriptCommand {
     pub(crate) fn creates_cluster(&self) -> bool {
-        self.is_given("cluster create")
+        self.contains_words("cluster create")
     }
 
     /// Whether the command certainly creates a Cluster without replicas.
     pub(crate) fn creates_only_masters(&self) -> bool {
-        if self.is_given("cluster-replicas 0") {
+        if self.contains_words("cluster-replicas 0") {
             return true;
         }
 
@@ -53,11 +53,12 @@ impl ScriptCommand {
 
     /// Whether the command gives a Cluster replicas, at its creation or later.
     pub(crate) fn adds_replicas(&self) -> bool {
-        let at_creation = self.is_given("cluster-replicas") && !self.is_given("cluster-replicas 0");
+        let at_creation =
+            self.contains_words("cluster-replicas") && !self.contains_words("cluster-replicas 0");
         at_creation
             || ["cluster-slave", "cluster-replica", "cluster replicate"]
                 .iter()
-                .any(|words| self.is_given(words))
+                .any(|words| self.contains_words(words))
     }
 
     /// Returns the host of each word that has the form `HOST:PORT`.
@@ -351,8 +352,8 @@ fn commands_besides_server(scripts: &[Script]) -> Vec<&[String]> {
     scripts
         .iter()
         .flat_map(Script::at_start)
-        .filter(|command| !command.is_followed)
-        .filter(|command| !products::is_redis_with(command.program(), "-server"))
+        .filter(|command| !command.calls_recorded_script)
+        .filter(|command| !products::is_redis_with_suffix(command.program(), "-server"))
         .map(|command| command.words.as_slice())
         .collect()
 }

@@ -382,7 +382,7 @@ impl ImageRef {
     }
 
     /// Returns the copy of the image if its tag was withdrawn, and `None` otherwise.
-    pub(crate) fn withdrawn_to(&self) -> Option<Self> {
+    pub(crate) fn copy_if_withdrawn(&self) -> Option<Self> {
         // A mirror may still have the tag, and a digest needs no tag.
         let is_on_docker_hub = ["docker.io", "registry-1.docker.io", "registry.hub.docker.com"]
             .contains(&self.registry.as_str());
@@ -444,7 +444,7 @@ mod tests {
     #[case("bitnamilegacy/redis:8.0", false)]
     #[case("mirror.example/bitnami/redis:8.0", false)]
     fn only_a_version_tag_on_docker_hub_is_withdrawn(#[case] image: &str, #[case] expected: bool) {
-        assert_eq!(ImageRef::parse(image).withdrawn_to().is_some(), expected);
+        assert_eq!(ImageRef::parse(image).copy_if_withdrawn().is_some(), expected);
     }
 
     #[rstest]

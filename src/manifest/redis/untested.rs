@@ -189,8 +189,10 @@ fn looks_like_server(container: &Container<'_>) -> bool {
 /// Returns the servers about which the manifests alone show nothing reliable, one per workload.
 pub(crate) fn unanalyzable_servers(index: &ObjectIndex<'_>, roles: &Roles) -> Vec<Untested> {
     let mut untested = Vec::new();
-    untested.extend(roles.servers().filter_map(|server| with_obstacle(index, server)));
-    untested.extend(roles.redis.iter().filter_map(|redis| with_no_known_setting(index, redis)));
+    untested.extend(roles.servers().filter_map(|server| untested_due_to_obstacle(index, server)));
+    untested.extend(
+        roles.redis.iter().filter_map(|redis| untested_due_to_unknown_settings(index, redis)),
+    );
 
     untested.sort_by(|left, right| left.subject.cmp(&right.subject));
     untested.dedup_by(|later, earlier| later.subject == earlier.subject);
@@ -199,7 +201,7 @@ pub(crate) fn unanalyzable_servers(index: &ObjectIndex<'_>, roles: &Roles) -> Ve
 
 /// Reports a server that reads a file from outside the manifests, or whose workload cannot run as
 /// it is deployed.
-fn with_obstacle(index: &ObjectIndex<'_>, server: &Server) -> Option<Untested> {
+fn untested_due_to_obstacle(index: &ObjectIndex<'_>, server: &Server) -> Option<Untested> {
     let object = index.get(&server.id.workload)?;
     if let Some(Unknown { why, place }) = server.config.outside.clone() {
         return Some(Untested::from_object(object, place, why));
@@ -209,9 +211,9 @@ fn with_obstacle(index: &ObjectIndex<'_>, server: &Server) -> Option<Untested> {
     Some(Untested::from_object(object, place, reason))
 }
 
-/// Reports a Redis whose persistence and memory settings are all unknown, unless [`with_obstacle`]
-/// reports a file from outside the manifests.
-fn with_no_known_setting(index: &ObjectIndex<'_>, redis: &Redis) -> Option<Untested> {
+/// Reports a Redis whose persistence and memory settings are all unknown, unless
+/// [`untested_due_to_obstacle`] reports a file from outside the manifests.
+fn untested_due_to_unknown_settings(index: &ObjectIndex<'_>, redis: &Redis) -> Option<Untested> {
     if !redis.is_wholly_unknown() || redis.server.config.outside.is_some() {
         return None;
     }
@@ -239,7 +241,7 @@ fn describe_unknown_settings(index: &ObjectIndex<'_>, redis: &Redis) -> Option<S
     let settings = redis.unknown_settings();
     let (_, Unknown { why, place }) = settings.first()?;
     let names: Vec<&str> = settings.iter().map(|(name, _)| *name).collect();
-    let subject = index.get(&redis.server.id.workload)?.subject();
+    let subject = index.get(&redis.server.id.workload)?.report_name();
 
     Some(format!("{} of {subject}, because {why} ({place})", names.join(", ")))
 }

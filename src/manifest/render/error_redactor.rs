@@ -24,14 +24,14 @@ use std::{
 /// A message is cut after 64 KiB, which is more than a user will read.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 /// The advice that ends the note on an object that is defined twice.
-const REMOVE_ONE: &str = ": remove one of them";
+const REMOVE_ONE_ADVICE: &str = ": remove one of them";
 
 /// Removes the advice for this duplicate object from a message, because a repair gives its own.
 pub(super) fn without_remedy(message: &str, kind: &str, name: &str) -> String {
     let Some(start) = message.find(&format!("; {kind} {name} is defined at ")) else {
         return message.to_owned();
     };
-    format!("{}{}", &message[..start], message[start..].replacen(REMOVE_ONE, "", 1))
+    format!("{}{}", &message[..start], message[start..].replacen(REMOVE_ONE_ADVICE, "", 1))
 }
 
 /// Cleans up error messages, using the secrets and objects in the files that were being rendered.
@@ -80,7 +80,7 @@ impl ErrorRedactor {
         match value {
             Value::Object(fields) => {
                 for (name, field) in fields {
-                    self.learn_values(field, names::may_hold(name, is_secret));
+                    self.learn_values(field, names::may_hold_secret(name, is_secret));
                 }
             }
             Value::Array(items) => {
@@ -178,7 +178,7 @@ impl ErrorRedactor {
             let [first, second, ..] = places[..] else { continue };
             if !name.is_empty() && redacted.contains(kind) && redacted.contains(name) {
                 redacted.push_str(&format!(
-                    "; {kind} {name} is defined at {first} and at {second}{REMOVE_ONE}"
+                    "; {kind} {name} is defined at {first} and at {second}{REMOVE_ONE_ADVICE}"
                 ));
             }
         }

@@ -18,7 +18,7 @@ static OUTAGES: Mutex<BTreeMap<String, Arc<OutageCell>>> = Mutex::new(BTreeMap::
 static DNS_OUTAGE: OnceLock<String> = OnceLock::new();
 
 /// The messages with which git, ssh and gateways report a host that does not answer.
-const NO_ANSWER: [&str; 6] = [
+const NO_ANSWER_MESSAGES: [&str; 6] = [
     "Could not resolve host",
     "Failed to connect",
     "ssh: connect to host",
@@ -148,7 +148,8 @@ fn outage_reason(host: &str, error: &str) -> Option<String> {
         return Some(cause.to_owned());
     }
     if error.contains(without_port(host))
-        && let Some(message) = NO_ANSWER.into_iter().find(|message| error.contains(message))
+        && let Some(message) =
+            NO_ANSWER_MESSAGES.into_iter().find(|message| error.contains(message))
     {
         return Some(message.to_owned());
     }

@@ -18,7 +18,8 @@ use std::{
 
 /// The note for the user about a missing file of secrets that git ignores. It follows the name of
 /// the file. Stand-ins are values that are invented for the test run.
-pub(super) const LEFT_OUT: &str = "is missing and git ignores it; the secrets in it get stand-ins";
+pub(super) const IGNORED_SECRETS_REMARK: &str =
+    "is missing and git ignores it; the secrets in it get stand-ins";
 
 /// Matches paths against ignore files, and caches the patterns of each file.
 #[derive(Default)]
@@ -33,7 +34,7 @@ impl IgnoreMatcher {
         root: &BaseFolder,
     ) -> bool {
         for file in ignore_files.iter().rev() {
-            let folder = root.real(&file.with_file_name(""));
+            let folder = root.canonicalize(&file.with_file_name(""));
             let Ok(relative_path) = path.strip_prefix(folder) else { continue };
             let patterns = self.0.entry(file.clone()).or_insert_with(|| read_patterns(file, root));
             if let Some(is_excluded) = last_match(patterns, relative_path) {
@@ -54,7 +55,7 @@ struct FileLocation {
 fn locate(file: &Path, root: &BaseFolder) -> Option<FileLocation> {
     let file = files::normalize_path(&std::path::absolute(file.under(root)).ok()?);
     let folder = file.ancestors().find(|ancestor| ancestor.is_dir())?;
-    let existing_folder = root.real(folder);
+    let existing_folder = root.canonicalize(folder);
     let path = existing_folder.join(file.strip_prefix(folder).ok()?);
     Some(FileLocation { existing_folder, path })
 }
@@ -74,7 +75,7 @@ pub(super) fn gitignores(file: &Path, root: &BaseFolder) -> Vec<PathBuf> {
 }
 
 /// Whether a file that `folder` needs is missing because git ignores it.
-pub(super) fn is_left_out(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
+pub(super) fn is_missing_and_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
     !file.under(root).exists() && is_ignored(folder, file, root)
 }
 
@@ -82,7 +83,7 @@ pub(super) fn is_left_out(folder: &Path, file: &Path, root: &BaseFolder) -> bool
 pub(super) fn is_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
     let Some(FileLocation { path, .. }) = locate(file, root) else { return false };
     let ignore_files = gitignores(file, root);
-    let folder = root.real(folder);
+    let folder = root.canonicalize(folder);
 
     // We match the patterns ourselves, because git cannot be asked in the copies that `gate` and
     // `fix` make.

@@ -60,7 +60,7 @@ pub(crate) struct RenderInputs {
     pub(crate) files: BTreeSet<PathBuf>,
     /// Whether there may be more inputs that only rendering would show, as with a chart that
     /// produces Argo CD Applications.
-    pub(crate) may_be_more: bool,
+    pub(crate) may_be_incomplete: bool,
 }
 
 impl RenderInputs {
@@ -115,7 +115,7 @@ impl InputGraph {
 
             let node = self.nodes.remove(&path).unwrap_or_else(|| self.read_node(&path));
             inputs.files.extend(node.own.files.iter().cloned());
-            inputs.may_be_more |= node.own.may_be_more;
+            inputs.may_be_incomplete |= node.own.may_be_incomplete;
             pending.extend_from_slice(&node.references);
             self.nodes.insert(path, node);
         }
@@ -167,13 +167,13 @@ impl InputGraph {
         {
             node.references = referenced_files(&kustomization, root);
             releases = of_kustomization(&kustomization, &self.options.trust);
-            node.own.may_be_more = kustomization_may_redirect(&kustomization);
+            node.own.may_be_incomplete = kustomization_may_redirect(&kustomization);
         } else if is_helmfile(file) {
             releases = find_releases(&[], &[file.to_owned()], &self.options);
         } else if may_declare_release(&text) {
             let objects = yaml::documents(&text, &Arc::new(file.to_owned()));
             releases = find_releases(&objects, &[], &self.options);
-            node.own.may_be_more = objects.iter().any(has_redirecting_patch)
+            node.own.may_be_incomplete = objects.iter().any(has_redirecting_patch)
                 || objects.iter().any(has_variable_in_path);
         }
 
@@ -276,7 +276,7 @@ fn read_chart(chart: &Path, root: &BaseFolder) -> InputNode {
         chart_files.iter().filter_map(|file| files::read_text(file, root).ok()).collect();
 
     let texts_after_files = texts.iter().flat_map(|text| text.split(".Files").skip(1));
-    let read_by_templates: BTreeSet<&str> = texts_after_files.map(path_of_call).collect();
+    let read_by_templates: BTreeSet<&str> = texts_after_files.map(path_read_by_template).collect();
     for path in read_by_templates {
         chart_files.extend(files_below(&chart.join(path), root));
     }
@@ -289,7 +289,7 @@ fn read_chart(chart: &Path, root: &BaseFolder) -> InputNode {
     let files = chart_files.iter().map(|file| files::normalize_path(file)).collect();
     let mut references = Release::chart_folders(chart, root);
     references.extend(links);
-    InputNode { own: RenderInputs { files, may_be_more }, references }
+    InputNode { own: RenderInputs { files, may_be_incomplete: may_be_more }, references }
 }
 
 /// Whether a file of a chart may render a release of Flux or Argo CD.
@@ -300,7 +300,7 @@ fn may_render_release(text: &str) -> bool {
 
 /// Returns the file or folder that a template reads, given the text after `.Files`. Unless the
 /// argument is a string literal, the result is empty, which stands for the whole chart.
-fn path_of_call(text_after_files: &str) -> &str {
+fn path_read_by_template(text_after_files: &str) -> &str {
     let argument = [".Get \"", ".GetBytes \"", ".Lines \"", ".Glob \""]
         .iter()
         .find_map(|start| text_after_files.strip_prefix(*start));
@@ -345,8 +345,8 @@ mod tests {
         #[test]
         fn what_a_template_reads_is_below_the_path_of_its_call(folder in "[a-z]{1,5}", name in "[a-z*?]{1,5}") {
             let (plain, computed) = (format!(".Glob \"{folder}/{name}\""), format!(".Get (print \"{folder}\")"));
-            prop_assert!(Path::new(&folder).join(name.replace(['*', '?'], "x")).starts_with(path_of_call(&plain)));
-            prop_assert!(path_of_call(&plain).starts_with(&folder) && path_of_call(&computed).is_empty());
+            prop_assert!(Path::new(&folder).join(name.replace(['*', '?'], "x")).starts_with(path_read_by_template(&plain)));
+            prop_assert!(path_read_by_template(&plain).starts_with(&folder) && path_read_by_template(&computed).is_empty());
         }
     }
 }

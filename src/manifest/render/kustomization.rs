@@ -191,7 +191,7 @@ impl Kustomization {
         }
 
         for path in kustomization.references() {
-            if path.under(root).is_file() && trust.is_inside(&path) {
+            if path.under(root).is_file() && trust.is_inside_repository(&path) {
                 check_size(&path, root)?;
             }
         }
@@ -350,11 +350,11 @@ fn check_size(file: &Path, root: &BaseFolder) -> Result<(), ManifestError> {
 /// `k8s/overlays/prod`, which builds on `../../base`, that is `k8s`.
 #[must_use]
 pub fn home(folder: &Path) -> PathBuf {
-    home_under(folder, BaseFolder::CURRENT)
+    kustomize_root_under(folder, BaseFolder::CURRENT)
 }
 
 /// Like [`home`], for a folder that is relative to `root`.
-pub(crate) fn home_under(folder: &Path, root: &BaseFolder) -> PathBuf {
+pub(crate) fn kustomize_root_under(folder: &Path, root: &BaseFolder) -> PathBuf {
     let Ok(kustomizations) = Kustomization::read_all(folder, root) else {
         return folder.to_owned();
     };
@@ -385,7 +385,7 @@ pub(crate) fn folders_near(manifests: &Path, root: &BaseFolder) -> Vec<PathBuf> 
     } else {
         manifests.to_owned()
     };
-    let home = home_under(&own_folder, root);
+    let home = kustomize_root_under(&own_folder, root);
 
     let mut folders = vec![own_folder, home.clone()];
     let is_top_of_repository = home.join(".git").under(root).exists();

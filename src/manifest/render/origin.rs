@@ -27,7 +27,7 @@ use std::{
 };
 
 /// Stands for `..` in the copy of a kustomization that reads files outside its folder.
-pub(in crate::manifest) const PARENT: &str = ".parent-folder";
+pub(in crate::manifest) const PARENT_FOLDER_ALIAS: &str = ".parent-folder";
 
 /// The annotation in which kustomize records where an object came from.
 const ORIGIN_ANNOTATION: &str = "/metadata/annotations/config.kubernetes.io~1origin";
@@ -73,7 +73,7 @@ impl FileNamer {
 
 /// The files, patches and generators that the objects of a kustomization can come from.
 pub(in crate::manifest) struct Origins {
-    naming: FileNamer,
+    file_namer: FileNamer,
     /// The folder that kustomize ran on. The paths in its annotations are relative to it.
     rendered_in: PathBuf,
     /// The outermost comes first.
@@ -98,7 +98,7 @@ impl Origins {
     ) -> Self {
         let patches = kustomizations.iter().flat_map(Kustomization::patches).collect();
         Self {
-            naming: file_namer,
+            file_namer,
             rendered_in: rendered_in.to_owned(),
             kustomizations,
             patches,
@@ -132,8 +132,9 @@ impl Origins {
 
     /// Locates an object that kustomize read from the file at `path`.
     fn place_from_source(&mut self, object: &mut Object, path: &str) {
-        let path = files::normalize_path(&self.rendered_in.join(path.replace(PARENT, "..")));
-        let file = Arc::new(self.naming.name(&path));
+        let path =
+            files::normalize_path(&self.rendered_in.join(path.replace(PARENT_FOLDER_ALIAS, "..")));
+        let file = Arc::new(self.file_namer.name(&path));
         object.place = Place { file: file.clone(), line: 0, column: 0 };
 
         // If we cannot read what kustomize read a moment ago, the location stays the whole file.
@@ -155,7 +156,7 @@ impl Origins {
     /// Locates an object that a generator in the kustomization file `configured_in` produced.
     fn place_from_generator(&self, object: &mut Object, configured_in: &str, generator_kind: &str) {
         let file = files::normalize_path(&self.rendered_in.join(configured_in));
-        object.place = Place::of_file(self.naming.name(&file));
+        object.place = Place::of_file(self.file_namer.name(&file));
 
         let folder = file.parent().unwrap_or(Path::new("/"));
         let Some(kustomization) = self.kustomization_in(folder) else { return };
@@ -262,7 +263,7 @@ impl Origins {
         GeneratedEntry {
             key: key.into(),
             value: files::read_text(&path, BaseFolder::CURRENT).unwrap_or_default(),
-            place: Place::of_file(self.naming.name(&path)),
+            place: Place::of_file(self.file_namer.name(&path)),
         }
     }
 
@@ -271,7 +272,7 @@ impl Origins {
         let mut entries = Vec::new();
         for (line, content) in (1..).zip(text.lines()) {
             if let Some((key, value)) = content.split_once('=') {
-                let place = Place { line, column: 1, ..Place::of_file(self.naming.name(path)) };
+                let place = Place { line, column: 1, ..Place::of_file(self.file_namer.name(path)) };
                 entries.push(GeneratedEntry { key: key.trim().into(), value: value.into(), place });
             }
         }

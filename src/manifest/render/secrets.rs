@@ -23,12 +23,12 @@ pub(crate) const STAND_IN_PASSWORD: &str = "stand-in-password";
 impl ManifestSet {
     /// Makes the passwords of the set known to a redactor. The passwords in `--values` files come
     /// from `ChartOptions::register_secrets`.
-    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
-        self.teach_secrets_under(redactor, BaseFolder::CURRENT);
+    pub(crate) fn register_secrets(&self, redactor: &Redactor) {
+        self.register_secrets_under(redactor, BaseFolder::CURRENT);
     }
 
-    /// Like [`Self::teach_secrets`], for a set whose paths are relative to `root`.
-    pub(crate) fn teach_secrets_under(&self, redactor: &Redactor, root: &BaseFolder) {
+    /// Like [`Self::register_secrets`], for a set whose paths are relative to `root`.
+    pub(crate) fn register_secrets_under(&self, redactor: &Redactor, root: &BaseFolder) {
         let mut inputs = default_chart_values(self, root);
         inputs.extend(self.compose_inputs(root));
         redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
@@ -36,11 +36,11 @@ impl ManifestSet {
         for value in super::ignored_env::private_values(self, root) {
             redactor.secret(value.as_bytes());
         }
-        self.teach_names(redactor);
+        self.register_names(redactor);
     }
 
     /// Makes the names of the set's objects and files known to a redactor, so that it keeps them.
-    pub(crate) fn teach_names(&self, redactor: &Redactor) {
+    pub(crate) fn register_names(&self, redactor: &Redactor) {
         let object_names = self
             .objects
             .iter()

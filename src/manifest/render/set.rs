@@ -3,7 +3,7 @@
 //! A remark is a note on something odd in the manifests, with its location. The evidence is the
 //! folder of files that a run leaves behind.
 
-use super::{helm, ignore::LEFT_OUT, release::MARKER};
+use super::{helm, ignore::IGNORED_SECRETS_REMARK, release::STAND_IN_PREFIX};
 use crate::manifest::{ManifestError, ManifestSet, Object, ObjectKey, Place, object::yaml};
 use serde_json::Value;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
@@ -15,13 +15,13 @@ impl ManifestSet {
     /// [`ManifestError::NotYaml`] or [`ManifestError::NotAnObject`], with the location.
     pub fn parse(text: &str, file: impl AsRef<Path>) -> Result<Self, ManifestError> {
         let mut set = Self::default();
-        set.read_in(text, file.as_ref())?;
+        set.add_file_text(text, file.as_ref())?;
         set.finalize();
         Ok(set)
     }
 
     /// Parses the text of a file, and adds its objects and remarks to the set.
-    pub(in crate::manifest) fn read_in(
+    pub(in crate::manifest) fn add_file_text(
         &mut self,
         text: &str,
         file: &Path,
@@ -88,8 +88,9 @@ impl ManifestSet {
 
     /// Whether an object of this name may be missing only because rendering used a stand-in, a
     /// made-up substitute for a missing value or file.
-    pub(crate) fn lacks_by_stand_in(&self, name: &str) -> bool {
-        name.contains(MARKER) || self.remarks.iter().any(|(_, remark)| remark.ends_with(LEFT_OUT))
+    pub(crate) fn may_lack_due_to_stand_in(&self, name: &str) -> bool {
+        name.contains(STAND_IN_PREFIX)
+            || self.remarks.iter().any(|(_, remark)| remark.ends_with(IGNORED_SECRETS_REMARK))
     }
 
     pub(in crate::manifest) fn append(&mut self, mut other: Self) {

@@ -94,7 +94,7 @@ pub(crate) fn add_variable(
 ) -> bool {
     push(
         object(set, "Deployment", deployment),
-        &format!("{CONTAINER}/env"),
+        &format!("{FIRST_CONTAINER}/env"),
         json!({ "name": name, "value": value }),
     )
 }
@@ -128,21 +128,21 @@ fn runs_redis_first(workload: &Value) -> bool {
 }
 
 /// The JSON pointer to the Redis container in its workload.
-pub(crate) const CONTAINER: &str = "/spec/template/spec/containers/0";
+pub(crate) const FIRST_CONTAINER: &str = "/spec/template/spec/containers/0";
 
 /// Sets a field of the Redis container.
 pub(crate) fn set_in_redis(manifests: &mut ManifestSet, pointer: &str, to: Value) -> bool {
-    set(redis_workload(manifests), &format!("{CONTAINER}{pointer}"), to)
+    set(redis_workload(manifests), &format!("{FIRST_CONTAINER}{pointer}"), to)
 }
 
 /// Removes a field of the Redis container.
 pub(crate) fn remove_in_redis(set: &mut ManifestSet, pointer: &str) -> bool {
-    remove(redis_workload(set), &format!("{CONTAINER}{pointer}"))
+    remove(redis_workload(set), &format!("{FIRST_CONTAINER}{pointer}"))
 }
 
 /// The `args` of the Redis container.
 fn arguments(set: &mut ManifestSet) -> Option<&mut Vec<Value>> {
-    redis_workload(set)?.pointer_mut(&format!("{CONTAINER}/args"))?.as_array_mut()
+    redis_workload(set)?.pointer_mut(&format!("{FIRST_CONTAINER}/args"))?.as_array_mut()
 }
 
 /// Replaces an option of Redis and its value by the words in `replacement`. If that is empty, the
@@ -202,7 +202,7 @@ pub(crate) fn set_variable(
 
 /// Replaces the volume that holds the data of this Redis by an emptyDir. Returns `false` if nothing
 /// is mounted there.
-pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
+pub(crate) fn move_data_to_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
     if matches!(redis.data.volume, Volume::Container | Volume::Unknown { .. }) {
         return false;
     }
@@ -232,5 +232,5 @@ pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
 pub(crate) fn claim_becomes_empty_dir(set: &mut ManifestSet) -> bool {
     let roles = Roles::of(set);
     let Some(redis) = roles.redis.first() else { return false };
-    matches!(redis.data.volume, Volume::Claim { .. }) && data_on_empty_dir(set, redis)
+    matches!(redis.data.volume, Volume::Claim { .. }) && move_data_to_empty_dir(set, redis)
 }

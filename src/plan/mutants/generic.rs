@@ -12,7 +12,7 @@
 use super::{
     Change, Killer, Mutant,
     change::{
-        CONTAINER, append_options, claim_becomes_empty_dir, object, redis_workload, remove,
+        FIRST_CONTAINER, append_options, claim_becomes_empty_dir, object, redis_workload, remove,
         replace_in_config_file, replace_option, replace_text, set, set_in_redis,
     },
 };
@@ -37,7 +37,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|manifests| {
             set(
                 redis_workload(manifests),
-                &format!("{CONTAINER}/volumeMounts/0/mountPath"),
+                &format!("{FIRST_CONTAINER}/volumeMounts/0/mountPath"),
                 json!("/elsewhere"),
             )
         }),
@@ -53,7 +53,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|manifests| {
             set(
                 redis_workload(manifests),
-                &format!("{CONTAINER}/volumeMounts/0/mountPath"),
+                &format!("{FIRST_CONTAINER}/volumeMounts/0/mountPath"),
                 json!("/data/claim"),
             )
         }),
@@ -79,7 +79,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|manifests| {
             set(
                 redis_workload(manifests),
-                &format!("{CONTAINER}/volumeMounts/0/mountPath"),
+                &format!("{FIRST_CONTAINER}/volumeMounts/0/mountPath"),
                 json!("/srv"),
             )
         }),
@@ -149,7 +149,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|manifests| {
             set(
                 redis_workload(manifests),
-                &format!("{CONTAINER}/volumeMounts/0/subPath"),
+                &format!("{FIRST_CONTAINER}/volumeMounts/0/subPath"),
                 json!("redis"),
             )
         }),
@@ -203,12 +203,16 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "only snapshots, and one second for the last one",
         change: Change::Objects(|manifests| {
             // Turn the append-only file off.
-            replace_text(redis_workload(manifests), &format!("{CONTAINER}/args/2"), "yes", "no")
-                && set(
-                    redis_workload(manifests),
-                    "/spec/template/spec/terminationGracePeriodSeconds",
-                    json!(1),
-                )
+            replace_text(
+                redis_workload(manifests),
+                &format!("{FIRST_CONTAINER}/args/2"),
+                "yes",
+                "no",
+            ) && set(
+                redis_workload(manifests),
+                "/spec/template/spec/terminationGracePeriodSeconds",
+                json!(1),
+            )
         }),
         killer: Killer {
             step: "is kept as far as the manifests promise",
@@ -221,8 +225,9 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "an init container restores dump.rdb, and the append-only file is on",
         change: Change::Objects(|manifests| {
             let script = "if [ -f /tmp/backup.rdb ]; then cp /tmp/backup.rdb /data/dump.rdb; fi";
-            let mounts = redis_workload(manifests)
-                .and_then(|redis| redis.pointer(&format!("{CONTAINER}/volumeMounts")).cloned());
+            let mounts = redis_workload(manifests).and_then(|redis| {
+                redis.pointer(&format!("{FIRST_CONTAINER}/volumeMounts")).cloned()
+            });
             let restore = json!({
                 "name": "restore",
                 "image": "redis:7-alpine",

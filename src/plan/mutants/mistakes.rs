@@ -8,13 +8,13 @@
 use super::{
     Change, Killer, Mutant,
     change::{
-        NO_PERSISTENCE, NO_REPLICAS_REQUIRED, RedisSettings, configure, data_on_empty_dir,
+        NO_PERSISTENCE, NO_REPLICAS_REQUIRED, RedisSettings, configure, move_data_to_empty_dir,
         set_variable,
     },
     sentinels::raise_quorum,
 };
 use crate::{
-    base::redact::names::{SecretKind, holds},
+    base::redact::names::{SecretKind, names_secret_of_kind},
     manifest::{
         ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, json,
         roles::{ContainerId, Password, Redis, Volume},
@@ -29,7 +29,7 @@ const CLUSTER_MASTERS: u64 = 3;
 pub(crate) struct GeneralMistake {
     pub(crate) mutant: Mutant,
     /// The explanation for the report if the manifests have nothing that this mistake could change.
-    pub(crate) absent_reason: &'static str,
+    pub(crate) not_applicable_reason: &'static str,
     /// Returns the settings that the mistake changes in one Redis of the unchanged manifests. They
     /// are read back from the running Redis, so none may be a secret.
     pub(crate) settings: fn(&Roles, &Redis) -> RedisSettings,
@@ -59,7 +59,7 @@ impl GeneralMistake {
         };
         Self {
             mutant,
-            absent_reason,
+            not_applicable_reason: absent_reason,
             settings: |_, _| &[],
             harmless_reason: |_| None,
             exposes_redis: false,
@@ -234,7 +234,7 @@ fn delete(set: &mut ManifestSet, selecting: fn(&Redis) -> &Vec<ObjectKey>) -> bo
 fn remove_claims(set: &mut ManifestSet) -> bool {
     let mut changed = false;
     for redis in Roles::of(set).redis.iter().filter(|redis| redis.data.volume.outlives_the_pod()) {
-        changed |= data_on_empty_dir(set, redis);
+        changed |= move_data_to_empty_dir(set, redis);
         if let Volume::Claim { object: Some(claim), .. } = &redis.data.volume
             && !set.workloads().any(|workload| mounts(&workload, claim))
         {
@@ -339,8 +339,8 @@ fn forget_password(set: &mut ManifestSet, id: &ContainerId, password: &Password)
         let has_same_source = variable.source.is_some() && variable.source == password.source;
         let has_same_value = variable.value.is_some() && variable.value == password.value;
         // A short password may equal a host name.
-        let holds_password =
-            has_same_value && holds(&variable.name, &[SecretKind::Password, SecretKind::Auth]);
+        let holds_password = has_same_value
+            && names_secret_of_kind(&variable.name, &[SecretKind::Password, SecretKind::Auth]);
         if has_same_source || holds_password {
             set_variable(set, id, &variable.name, "");
         } else if let Some(url) = &variable.value

@@ -67,7 +67,7 @@ fn set_quorum(set: &mut ManifestSet, quorum: &str) -> bool {
     }
     for object in &mut set.objects {
         if ["ConfigMap", "Secret"].contains(&object.kind()) || Workload::of(object).is_some() {
-            replace_in(&mut object.json, quorum);
+            replace_quorum(&mut object.json, quorum);
         }
     }
 
@@ -91,9 +91,9 @@ fn quorums(sentinels: &[Sentinel]) -> Vec<Option<u32>> {
 }
 
 /// Replaces the quorum in all texts and argument lists inside `value`.
-fn replace_in(value: &mut Value, quorum: &str) {
+fn replace_quorum(value: &mut Value, quorum: &str) {
     match value {
-        Value::String(text) => replace_in_text(text, quorum),
+        Value::String(text) => replace_quorum_in_text(text, quorum),
         Value::Array(words) => {
             let monitor =
                 words.windows(2).position(|pair| pair[0] == "--sentinel" && pair[1] == "monitor");
@@ -101,19 +101,19 @@ fn replace_in(value: &mut Value, quorum: &str) {
                 *word = quorum.into();
             }
             for word in words {
-                replace_in(word, quorum);
+                replace_quorum(word, quorum);
             }
         }
         Value::Object(fields) => {
             for field in fields.values_mut() {
-                replace_in(field, quorum);
+                replace_quorum(field, quorum);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-fn replace_in_text(text: &mut String, quorum: &str) {
+fn replace_quorum_in_text(text: &mut String, quorum: &str) {
     let lowercase = text.to_ascii_lowercase();
     // From the end, so that a replacement does not move the matches that remain.
     for (index, _) in lowercase.rmatch_indices(MONITOR) {
@@ -194,7 +194,7 @@ mod tests {
             after.push_str(if index % 2 == 1 { "4" } else { part });
         }
         let [mut before, after] = [before, after].map(|text| json!(text.replace('\0', "[^ ]")));
-        replace_in(&mut before, "4");
+        replace_quorum(&mut before, "4");
         assert_eq!(before, after);
     }
 }

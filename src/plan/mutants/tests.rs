@@ -165,7 +165,10 @@ fn has(mistake: &str, set: &ManifestSet, before: &Roles) -> bool {
             let mut services =
                 redis.server.services.iter().filter_map(|service| set.get(&service.key));
             services.any(|service| service.str_at("/spec/type") == Some("NodePort"))
-                || set.get(&redis.server.id.workload).and_then(Object::open_port).is_some()
+                || set
+                    .get(&redis.server.id.workload)
+                    .and_then(Object::published_redis_port_place)
+                    .is_some()
         }),
         other => panic!("{other} has no check"),
     }

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// Begins a line that quotes the steps which demand more than the document does.
-const ADDED: &str = "Added by us:";
+const ADDED_BY_US_PREFIX: &str = "Added by us:";
 /// Begins a line that says how the example of a built-in system departs from the document.
-const EXAMPLE: &str = "Our example:";
+const OUR_EXAMPLE_PREFIX: &str = "Our example:";
 
 /// Where a guarantee comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,20 +53,26 @@ impl Guarantee {
     /// Returns the notes on how our example manifests differ from the document, as far as this
     /// guarantee depends on it.
     pub(crate) fn departures(&self) -> impl Iterator<Item = &str> {
-        self.reasoning.lines().filter_map(|line| line.trim().strip_prefix(EXAMPLE)).map(str::trim)
+        self.reasoning
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix(OUR_EXAMPLE_PREFIX))
+            .map(str::trim)
     }
 
     /// Removes the lines about the example, for a run on other manifests.
     pub(super) fn drop_departures(&mut self) {
-        let others: Vec<&str> =
-            self.reasoning.lines().filter(|line| !line.trim().starts_with(EXAMPLE)).collect();
+        let others: Vec<&str> = self
+            .reasoning
+            .lines()
+            .filter(|line| !line.trim().starts_with(OUR_EXAMPLE_PREFIX))
+            .collect();
         self.reasoning = others.join("\n");
     }
 }
 
 /// Whether a line `Added by us:` quotes a part of this step.
 fn is_added(reasoning: &str, step: &str) -> bool {
-    let lines = reasoning.lines().filter_map(|line| line.trim().strip_prefix(ADDED));
+    let lines = reasoning.lines().filter_map(|line| line.trim().strip_prefix(ADDED_BY_US_PREFIX));
     // Every second part of a line is inside quotes.
     let mut quotes = lines.flat_map(|line| line.split('"').skip(1).step_by(2));
     quotes.any(|words| !words.is_empty() && step.contains(words))

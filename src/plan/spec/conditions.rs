@@ -8,7 +8,7 @@
 use super::{Document, SpecError};
 use crate::{
     base::root::{BaseFolder, Under as _},
-    manifest::home_under,
+    manifest::kustomize_root_under,
 };
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -32,7 +32,7 @@ impl Conditions {
             true_conditions.insert(REFERENCE.to_owned());
         }
 
-        let readmes = [tree.join("README.md"), home_under(tree, root).join("README.md")];
+        let readmes = [tree.join("README.md"), kustomize_root_under(tree, root).join("README.md")];
         if let Some(path) = readmes.into_iter().find(|path| path.under(root).is_file()) {
             let bytes = fs::read(path.under(root))
                 .map_err(|cause| SpecError::Unreadable { path, cause })?;

@@ -4,7 +4,7 @@
 //! parameters, such as `<count>`. This file reads and checks definitions; `expansion.rs` replaces
 //! each use of one by its steps.
 
-use super::{Document, FeatureFile, STEP, SpecError, files, parse, place_in};
+use super::{Document, FeatureFile, STEP_TAG, SpecError, files, parse, place_in};
 use crate::{base::root::BaseFolder, manifest::Place};
 use cucumber::gherkin::{self, StepType};
 use regex::{Captures, Regex};
@@ -126,7 +126,7 @@ pub(crate) fn read_definitions(
 }
 
 pub(super) fn is_definition(scenario: &gherkin::Scenario) -> bool {
-    scenario.tags.iter().any(|tag| tag == STEP)
+    scenario.tags.iter().any(|tag| tag == STEP_TAG)
 }
 
 pub(crate) fn keyword(step_type: StepType) -> &'static str {
@@ -160,7 +160,7 @@ impl Definition {
         let refuse =
             |problem: &str| Err(definition_error(name, place_in(file, scenario.position), problem));
 
-        if let Some(tag) = scenario.tags.iter().find(|tag| *tag != STEP) {
+        if let Some(tag) = scenario.tags.iter().find(|tag| *tag != STEP_TAG) {
             return refuse(&format!(
                 "has the tag @{tag}; put it on the scenarios that use the step"
             ));

@@ -153,7 +153,7 @@ impl<'s> IntoIterator for &'s StepList {
 impl Scenario {
     /// Returns the source lines that lead to the step with this index: the line of the scenario,
     /// then one for each definition on the way. Built-in definitions add none.
-    pub(crate) fn lines(&self, index: usize) -> Vec<StepLine> {
+    pub(crate) fn source_lines(&self, index: usize) -> Vec<StepLine> {
         match &self.steps.origins[index] {
             Some(origin) => origin.lines.clone(),
             None => vec![StepLine::new(&self.steps[index], &self.place.file)],
@@ -162,7 +162,7 @@ impl Scenario {
 
     /// The step with this index as the scenario has it, with its keyword.
     pub(crate) fn step_as_written(&self, index: usize) -> String {
-        self.lines(index)[0].with_keyword()
+        self.source_lines(index)[0].with_keyword()
     }
 
     /// Whether the step with this index comes from the same line of the scenario as the one before

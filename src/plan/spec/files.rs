@@ -4,7 +4,7 @@
 //! their guarantees, which are `Rule`s with an id as a tag, such as `@SHOP-1`. The "family" of an
 //! id is its prefix, `SHOP`.
 
-use super::{STEP, SpecError, is_id, parse};
+use super::{STEP_TAG, SpecError, is_guarantee_id, parse};
 use crate::{
     base::root::{BaseFolder, Under as _},
     manifest::{Place, decode, guard::Guard},
@@ -45,11 +45,11 @@ impl FeatureListing {
         let foreign_suites: BTreeSet<PathBuf> = tagged
             .iter()
             .filter(|file| !listing.files.contains(&file.path))
-            .map(|file| listing.outermost_without_own(features_folder, &file.path))
+            .map(|file| listing.outermost_foreign_folder(features_folder, &file.path))
             .collect();
 
         for (path, cause) in std::mem::take(&mut listing.unreadable) {
-            let folder = listing.outermost_without_own(features_folder, &path);
+            let folder = listing.outermost_foreign_folder(features_folder, &path);
             let is_own_feature = is_feature(&path) && !foreign_suites.contains(&folder);
             let may_hold_guarantees = folder == path || is_own_feature;
             if may_hold_guarantees {
@@ -85,12 +85,12 @@ impl FeatureListing {
             let entries = match metadata {
                 Ok(metadata) if !metadata.is_dir() => {
                     let is_feature_file = metadata.is_file() && is_feature(&path);
-                    if is_feature_file && guard.is_first_visit(root.real(&path)) {
+                    if is_feature_file && guard.is_first_visit(root.canonicalize(&path)) {
                         listing.files.push(path);
                     }
                     continue;
                 }
-                Ok(_) if !guard.is_first_visit(root.real(&path)) => continue,
+                Ok(_) if !guard.is_first_visit(root.canonicalize(&path)) => continue,
                 Ok(_) => root.entries(&path),
                 // A broken link that is named neither like a feature nor like a folder.
                 Err(_) if is_nested && !is_feature(&path) && path.extension().is_some() => {
@@ -110,7 +110,7 @@ impl FeatureListing {
 
     /// Returns the largest subfolder of `features_folder` that contains `path` and none of the
     /// system's files. Returns `path` itself if there is no such folder.
-    fn outermost_without_own(&self, features_folder: &Path, path: &Path) -> PathBuf {
+    fn outermost_foreign_folder(&self, features_folder: &Path, path: &Path) -> PathBuf {
         let is_without_own = |folder: &&Path| {
             *folder != features_folder && !self.files.iter().any(|file| file.starts_with(folder))
         };
@@ -177,7 +177,8 @@ fn is_loop(
 ) -> bool {
     match metadata {
         Ok(_) => {
-            path.under(root).is_symlink() && root.real(features_folder).starts_with(root.real(path))
+            path.under(root).is_symlink()
+                && root.canonicalize(features_folder).starts_with(root.canonicalize(path))
         }
         Err(error) => !is_feature(path) && error.raw_os_error() == Some(nix::libc::ELOOP),
     }
@@ -218,10 +219,12 @@ impl IdTags {
                 continue;
             }
 
-            for tag in line.split(['@', ' ', '\t', ',']).filter(|tag| is_id(&tag.to_uppercase())) {
+            for tag in
+                line.split(['@', ' ', '\t', ',']).filter(|tag| is_guarantee_id(&tag.to_uppercase()))
+            {
                 let family = tag.split('-').next().unwrap_or_default().to_uppercase();
                 if is_on_rule && !non_rule_tags.contains(tag) {
-                    if is_id(tag) {
+                    if is_guarantee_id(tag) {
                         tags.on_rules.insert(family.clone());
                     }
                     tags.on_rules_in_any_case.insert(family.clone());
@@ -255,7 +258,7 @@ pub(super) fn has_definitions(text: &str) -> bool {
     text.lines()
         .filter(|line| line.trim_start().starts_with('@'))
         .flat_map(str::split_whitespace)
-        .any(|tag| tag.strip_prefix('@') == Some(STEP))
+        .any(|tag| tag.strip_prefix('@') == Some(STEP_TAG))
 }
 
 /// The text of a feature file, whichever editor saved it.

@@ -4,7 +4,7 @@
 //! Its steps are "expanded": the Background comes first, and each use of a step that is defined in
 //! Gherkin is replaced by the steps of that definition.
 
-use super::{DRAFT, Scenario, is_id};
+use super::{DRAFT_TAG, Scenario, is_guarantee_id};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
@@ -30,9 +30,9 @@ impl Scenario {
         text.push(format!("Scenario: {}", self.name));
 
         for (index, step) in self.steps.iter().enumerate() {
-            let source_lines = self.lines(index);
+            let source_lines = self.source_lines(index);
             // The steps of a built-in definition share one line.
-            if index > 0 && self.lines(index - 1) == source_lines {
+            if index > 0 && self.source_lines(index - 1) == source_lines {
                 continue;
             }
 
@@ -50,6 +50,6 @@ impl Scenario {
     /// Returns the tags that may decide whether and how the scenario runs: all but the ids of
     /// guarantees and `@draft`.
     fn effective_tags(&self) -> BTreeSet<&String> {
-        self.tags.iter().filter(|tag| !is_id(tag) && *tag != DRAFT).collect()
+        self.tags.iter().filter(|tag| !is_guarantee_id(tag) && *tag != DRAFT_TAG).collect()
     }
 }

@@ -39,7 +39,10 @@ pub(crate) fn normalize_steps(
 
         let tidy = tidied(&step.value);
         let is_untidy = tidy != step.value;
-        if is_untidy && !is_any_step(&step.value, definitions) && is_any_step(&tidy, definitions) {
+        if is_untidy
+            && !is_defined_step_text(&step.value, definitions)
+            && is_defined_step_text(&tidy, definitions)
+        {
             step.value = tidy;
         }
 
@@ -72,7 +75,7 @@ fn is_defined(step: &Step, definitions: &[Definition]) -> bool {
 }
 
 /// Whether the text is a defined step with any keyword.
-fn is_any_step(text: &str, definitions: &[Definition]) -> bool {
+fn is_defined_step_text(text: &str, definitions: &[Definition]) -> bool {
     let step = |ty| Step::builder().keyword(String::new()).ty(ty).value(text.into()).build();
     [StepType::Given, StepType::When, StepType::Then]
         .into_iter()
@@ -192,14 +195,14 @@ fn problem_above_steps(
         Some(step) => {
             begins_sentence
                 && nearest_keyword(first_word).is_some()
-                && is_any_step(step, definitions)
+                && is_defined_step_text(step, definitions)
         }
         None if is_keyword && begins_sentence => true,
         // Its keyword may be missing, mistyped, or after the mark of a list.
         None => {
-            is_any_step(&line, &[])
-                || is_any_step(rest, definitions)
-                || after_keyword(rest).is_some_and(|step| is_any_step(step, definitions))
+            is_defined_step_text(&line, &[])
+                || is_defined_step_text(rest, definitions)
+                || after_keyword(rest).is_some_and(|step| is_defined_step_text(step, definitions))
         }
     };
     is_step.then_some(
@@ -219,7 +222,7 @@ fn after_keyword(line: &str) -> Option<&str> {
 fn problem_above_scenarios(line: &str, definitions: &[Definition]) -> Option<&'static str> {
     let line = tidied(line);
     let step = after_keyword(&line).filter(|step| !step.ends_with('.'));
-    step.is_some_and(|step| is_any_step(step, definitions)).then_some(
+    step.is_some_and(|step| is_defined_step_text(step, definitions)).then_some(
         "is a step outside a scenario and would not run; put `Scenario:` or `Background:` above \
          it, or # before it",
     )

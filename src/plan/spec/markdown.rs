@@ -23,7 +23,7 @@ pub(crate) struct Markdown {
     pub(crate) preamble: String,
     pub(crate) sections: Vec<Section>,
     /// The indexes of the sections, by their normalized heading.
-    by_key: HashMap<String, Vec<usize>>,
+    by_normalized_heading: HashMap<String, Vec<usize>>,
 }
 
 #[derive(Debug)]
@@ -75,7 +75,7 @@ impl Markdown {
             path: path.into(),
             preamble: text[..heading_start(0)].into(),
             sections: Vec::new(),
-            by_key: HashMap::new(),
+            by_normalized_heading: HashMap::new(),
         };
 
         let mut place = Place { line: 1, ..Place::of_file(path) };
@@ -90,7 +90,7 @@ impl Markdown {
                 .self_and_ancestors(index.checked_sub(1))
                 .find(|ancestor| document.sections[*ancestor].level < level);
             let body = text[range.end..heading_start(index + 1)].to_owned();
-            document.by_key.entry(normalized(&heading)).or_default().push(index);
+            document.by_normalized_heading.entry(normalized(&heading)).or_default().push(index);
             document.sections.push(Section {
                 heading,
                 level,
@@ -166,7 +166,7 @@ impl Markdown {
     }
 
     fn sections_named_like(&self, heading: &str) -> Vec<usize> {
-        self.by_key.get(&normalized(heading)).cloned().unwrap_or_default()
+        self.by_normalized_heading.get(&normalized(heading)).cloned().unwrap_or_default()
     }
 
     fn is_below_any(&self, index: usize, sorted_parents: &[usize]) -> bool {

@@ -44,9 +44,9 @@ pub use system::{System, SystemError};
 pub use tags::Tags;
 
 /// The tag of a scenario that defines a step.
-const STEP: &str = "step";
+const STEP_TAG: &str = "step";
 /// The tag of a Rule that may have no scenario yet.
-const DRAFT: &str = "draft";
+const DRAFT_TAG: &str = "draft";
 
 /// One `.feature` file with its guarantees.
 #[derive(Clone, Debug)]
@@ -303,7 +303,7 @@ fn form_error(file: &Arc<PathBuf>, position: gherkin::LineCol, problem: String) 
 }
 
 fn is_draft(rule: &gherkin::Rule) -> bool {
-    rule.tags.iter().any(|tag| tag == DRAFT)
+    rule.tags.iter().any(|tag| tag == DRAFT_TAG)
 }
 
 fn require_definitions_outside_rules(
@@ -357,7 +357,7 @@ fn check_scenario_list(
 ) -> Result<(), SpecError> {
     if rule.scenarios.is_empty() && !is_draft(rule) {
         let problem =
-            format!("{id} has no scenario; add one that proves it, or tag the Rule @{DRAFT}");
+            format!("{id} has no scenario; add one that proves it, or tag the Rule @{DRAFT_TAG}");
         return Err(form_error(file, rule.position, problem));
     }
 
@@ -447,7 +447,7 @@ fn single_id(
 /// Ticket numbers look like ids. If the tags are of several families, such as `SHOP` and `JIRA`,
 /// the family that most Rules have is taken for the ids.
 fn ids_of<'r>(rule: &'r gherkin::Rule, all_rules: &[gherkin::Rule]) -> Vec<&'r String> {
-    let ids = rule.tags.iter().filter(|tag| is_id(tag));
+    let ids = rule.tags.iter().filter(|tag| is_guarantee_id(tag));
     // Reversed, so that the first tag wins a tie.
     let most_common = ids.clone().rev().max_by_key(|id| family_size(id, all_rules));
     let Some(most_common) = most_common else { return Vec::new() };
@@ -458,7 +458,9 @@ fn ids_of<'r>(rule: &'r gherkin::Rule, all_rules: &[gherkin::Rule]) -> Vec<&'r S
 fn family_size(id: &str, rules: &[gherkin::Rule]) -> usize {
     let mut members = BTreeSet::new();
     for rule in rules {
-        if let Some(member) = rule.tags.iter().find(|tag| is_id(tag) && is_same_family(tag, id)) {
+        if let Some(member) =
+            rule.tags.iter().find(|tag| is_guarantee_id(tag) && is_same_family(tag, id))
+        {
             members.insert(member);
         }
     }
@@ -483,7 +485,7 @@ fn number_rows(rule: &mut gherkin::Rule) {
 }
 
 /// Whether a tag is a guarantee's id: capitals, a hyphen, and an end such as `P5` or `12`.
-fn is_id(tag: &str) -> bool {
+fn is_guarantee_id(tag: &str) -> bool {
     let Some((family, number)) = tag.split_once('-') else { return false };
     let digits = number.trim_start_matches(|letter: char| letter.is_ascii_uppercase());
     let is_family = !family.is_empty() && family.chars().all(|letter| letter.is_ascii_uppercase());
@@ -510,7 +512,7 @@ mod tests {
     #[case("long", false)]
     #[case("MCP-", false)]
     fn ids_are_distinguished_from_other_tags(#[case] tag: &str, #[case] expected: bool) {
-        assert_eq!(is_id(tag), expected);
+        assert_eq!(is_guarantee_id(tag), expected);
     }
 
     #[test]
@@ -561,7 +563,7 @@ mod tests {
         ];
         assert_eq!(seen, [&uses[..], &[("plain", Then, Then)]].concat());
         let lines = |index: usize| {
-            scenario.lines(index).iter().map(|line| line.place.line).collect::<Vec<_>>()
+            scenario.source_lines(index).iter().map(|line| line.place.line).collect::<Vec<_>>()
         };
         assert_eq!([0, 3, 6].map(lines), [vec![12, 4], vec![13, 5, 8], vec![15]]);
         assert_eq!(

@@ -85,8 +85,8 @@ impl BuiltIn {
     /// have it. Manifests with another layout are applied as a whole.
     pub(crate) fn path_to_apply(&self, manifests: &Path, root: &BaseFolder) -> PathBuf {
         let tree = tree_at(manifests, root);
-        let entry = tree.join(self.entry);
-        if self.entry != "." && entry.under(root).is_dir() { entry } else { tree }
+        let entry = tree.join(self.entry_kustomization);
+        if self.entry_kustomization != "." && entry.under(root).is_dir() { entry } else { tree }
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) fn findings_at(changes: &Changes, indices: &[usize]) -> Vec<Reported>
 pub(super) fn text(changes: &Changes, shown: &[usize], style: &Style) -> String {
     let left_out = (0..changes.findings.len()).filter(|index| !shown.contains(index));
     let (preexisting, introduced): (Vec<usize>, Vec<usize>) =
-        left_out.partition(|index| changes.is_old(*index));
+        left_out.partition(|index| changes.is_old_finding(*index));
     let mut number = shared::group(&findings_at(changes, shown)).len();
 
     let names_system = true;

@@ -13,7 +13,7 @@ mod tables;
 use super::{
     Style, diagnostic,
     json::{SCHEMA, exit, tool},
-    problem_list::{Detail, WHOLE_REPORT},
+    problem_list::{Detail, FULL_REPORT_FILE},
     rule_edits,
     shared::{self, FindingGroup, FindingNumbers},
     style::{Paint, escape_ci_commands, plural, strip_control_chars},
@@ -31,7 +31,7 @@ use std::{
     path::PathBuf,
 };
 pub(super) use tables::describe_change;
-use tables::{ChangeRow, ChangeTable, breaks_many, is_unchanged, is_untested};
+use tables::{ChangeRow, ChangeTable, breaks_many_guarantees, is_unchanged, is_untested};
 
 /// Marks the comment, so that the next run can find and replace it.
 const COMMENT_MARKER: &str = "<!-- redis-conformance gate -->";
@@ -40,25 +40,25 @@ const CHANGES_HEADING: &str = "What changed for Redis";
 
 const RULES_HEADING: &str = "What changed in the Rules";
 
-const TO_ACCEPT: &str =
+const ACCEPT_INTRODUCTION: &str =
     "If this is intended, add to the config file (redis-conformance.yaml) in the same change:";
 
 /// GitHub refuses a comment of more than 65,536 characters.
-const LONGEST_COMMENT: usize = 60_000;
+const MAX_COMMENT_BYTES: usize = 60_000;
 /// The extra space for the `accept` entries in a truncated comment.
-const LONGEST_ACCEPT: usize = 3000;
+const MAX_ACCEPT_BYTES: usize = 3000;
 /// The maximum length of a comment's heading, in characters.
-const LONGEST_HEADING: usize = 300;
+const MAX_HEADING_CHARS: usize = 300;
 
 /// The maximum width of the column of events. A longer list gets its own line.
 const MAX_LABEL_WIDTH: usize = 40;
 /// The most entries of `accept` that are written in YAML's block style. If there are more, each
 /// takes one line.
-const MOST_BLOCKS: usize = 2;
+const MAX_BLOCK_STYLE_ENTRIES: usize = 2;
 /// The most entries of `accept` that are shown in full. More would hide the result.
-const MOST_ENTRIES: usize = 8;
+const MAX_ACCEPT_ENTRIES: usize = 8;
 /// The most rule ids to name for the findings that the base has too.
-const MOST_IDS: usize = 3;
+const MAX_LISTED_IDS: usize = 3;
 
 /// The result of comparing two versions, and the command that repeats the comparison.
 #[derive(Clone, Debug, Default)]
@@ -136,7 +136,8 @@ fn repeats_a_cause(changes: &Changes, reported: &Reported, shown: &[usize]) -> b
     let mut earlier = shown.iter().map(|index| &changes.findings[*index].finding);
     let is_broken_guarantee = guarantees.iter().any(|change| change.subject == finding.id);
     if is_broken_guarantee {
-        breaks_many(changes, system) && earlier.any(|other| other.severity == Severity::Error)
+        breaks_many_guarantees(changes, system)
+            && earlier.any(|other| other.severity == Severity::Error)
     } else {
         earlier.any(|other| is_same_finding(other, finding))
     }
@@ -154,7 +155,7 @@ pub(super) fn numbered_findings(compared: &Compared) -> Vec<Reported> {
 }
 
 /// The line that counts the findings which the base has too; `None` if all are shown.
-fn old_findings(Compared { changes, strict, .. }: &Compared) -> Option<String> {
+fn old_findings_line(Compared { changes, strict, .. }: &Compared) -> Option<String> {
     let shown = changes.findings_to_show(*strict);
     let mut count: usize = 0;
     let mut ids = BTreeSet::new();
@@ -168,8 +169,8 @@ fn old_findings(Compared { changes, strict, .. }: &Compared) -> Option<String> {
         return None;
     }
 
-    let mut listed_ids: Vec<&str> = ids.iter().copied().take(MOST_IDS).collect();
-    if ids.len() > MOST_IDS {
+    let mut listed_ids: Vec<&str> = ids.iter().copied().take(MAX_LISTED_IDS).collect();
+    if ids.len() > MAX_LISTED_IDS {
         listed_ids.push("…");
     }
     Some(format!(
@@ -181,7 +182,7 @@ fn old_findings(Compared { changes, strict, .. }: &Compared) -> Option<String> {
 
 /// Returns the entries of `accept` that let the change pass.
 fn accept_entries(compared: &Compared) -> Vec<String> {
-    let to_accept = compared.changes.to_accept(compared.strict);
+    let to_accept = compared.changes.suggested_accept_entries(compared.strict);
     let mut entries = Vec::new();
     for (id, path) in &to_accept {
         let mut fields = vec![format!("finding: {}", yaml_scalar(id))];
@@ -190,7 +191,7 @@ fn accept_entries(compared: &Compared) -> Vec<String> {
         }
         fields.push("reason: say why this is safe".into());
 
-        entries.push(if to_accept.len() > MOST_BLOCKS {
+        entries.push(if to_accept.len() > MAX_BLOCK_STYLE_ENTRIES {
             format!("{{{}}}", fields.join(", "))
         } else {
             fields.join("\n    ")
@@ -213,14 +214,14 @@ fn accept_block(entries: &[String]) -> String {
 fn accept_text(compared: &Compared, detail: Detail) -> String {
     match accept_entries(compared) {
         entries if entries.is_empty() => String::new(),
-        entries if entries.len() > MOST_ENTRIES && detail != Detail::Verbose => {
+        entries if entries.len() > MAX_ACCEPT_ENTRIES && detail != Detail::Verbose => {
             format!(
                 "\nIf this is intended, it takes {} entries under `accept:` in the config file. \
-                 {WHOLE_REPORT} in the evidence folder lists them.\n",
+                 {FULL_REPORT_FILE} in the evidence folder lists them.\n",
                 entries.len()
             )
         }
-        entries => format!("\n{TO_ACCEPT}\n{}", accept_block(&entries)),
+        entries => format!("\n{ACCEPT_INTRODUCTION}\n{}", accept_block(&entries)),
     }
 }
 
@@ -229,8 +230,10 @@ fn accept_markdown(compared: &Compared) -> String {
     let block = format!("```yaml\n{}```", accept_block(&entries));
     match entries.len() {
         0 => String::new(),
-        1..=MOST_ENTRIES => format!("\n{TO_ACCEPT}\n\n{block}\n"),
-        _ => format!("\n<details><summary>{TO_ACCEPT}</summary>\n\n{block}\n\n</details>\n"),
+        1..=MAX_ACCEPT_ENTRIES => format!("\n{ACCEPT_INTRODUCTION}\n\n{block}\n"),
+        _ => format!(
+            "\n<details><summary>{ACCEPT_INTRODUCTION}</summary>\n\n{block}\n\n</details>\n"
+        ),
     }
 }
 
@@ -273,7 +276,7 @@ fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
     out.push_str(&diagnostic::all(&without_repeated_excerpts(findings), style));
     if detail == Detail::Verbose {
         out.push_str(&left_out::text(changes, &shown, style));
-    } else if let Some(line) = old_findings(compared) {
+    } else if let Some(line) = old_findings_line(compared) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, strip_control_chars(&line)));
     }
 
@@ -285,17 +288,17 @@ fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
 
 /// Writes the edits to the manifests and to the Rules.
 fn write_edits(out: &mut String, changes: &Changes, style: &Style) {
-    if !changes.changed.is_empty() {
+    if !changes.manifest_differences.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, CHANGES_HEADING));
     }
-    for line in &changes.changed {
+    for line in &changes.manifest_differences {
         let _ = writeln!(out, "  {}", strip_control_chars(line));
     }
 
-    if !changes.rules.is_empty() {
+    if !changes.rule_edits.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, RULES_HEADING));
     }
-    for (heading, diff) in rule_edits::listed(&changes.rules) {
+    for (heading, diff) in rule_edits::headings_and_diffs(&changes.rule_edits) {
         let _ = writeln!(out, "  {}", strip_control_chars(&heading));
         for line in &diff {
             let _ = writeln!(out, "    {}", strip_control_chars(line));
@@ -364,7 +367,7 @@ fn write_verdict(out: &mut String, compared: &Compared, style: &Style) {
     );
 
     let ending = compared.changes.exit(compared.strict);
-    let paint = super::terminal::paint_of(ending.exit, is_green(&compared.changes));
+    let paint = super::terminal::verdict_paint(ending.exit, is_green(&compared.changes));
     let ending = Ending { reason: strip_control_chars(&ending.reason), ..ending };
     let _ = writeln!(out, "{}", ending.summary_line(|words| style.paint(paint, words)));
 }
@@ -388,7 +391,7 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         Exit::Violated => "❌",
         _ => "⚠️",
     };
-    let heading = Style::cut(&overview::heading(changes, &ending), LONGEST_HEADING);
+    let heading = Style::cut(&overview::heading(changes, &ending), MAX_HEADING_CHARS);
     let mut out = format!("{COMMENT_MARKER}\n### {sign} Redis: {}\n", escape_markdown(&heading));
 
     write_markdown_edits(&mut out, changes);
@@ -403,7 +406,7 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     truncate_comment(&mut out);
 
     let accept = accept_markdown(compared);
-    if out.len() + accept.len() < LONGEST_COMMENT + LONGEST_ACCEPT {
+    if out.len() + accept.len() < MAX_COMMENT_BYTES + MAX_ACCEPT_BYTES {
         out.push_str(&accept);
     }
     let _ = writeln!(
@@ -418,17 +421,17 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
 
 /// Writes the edits to the manifests and to the Rules.
 fn write_markdown_edits(out: &mut String, changes: &Changes) {
-    if !changes.changed.is_empty() {
+    if !changes.manifest_differences.is_empty() {
         let _ = writeln!(out, "\n**{CHANGES_HEADING}**\n");
     }
-    for line in &changes.changed {
+    for line in &changes.manifest_differences {
         let _ = writeln!(out, "* {}", escape_markdown(line));
     }
 
-    if !changes.rules.is_empty() {
+    if !changes.rule_edits.is_empty() {
         let _ = writeln!(out, "\n**{RULES_HEADING}**\n");
     }
-    for (heading, diff) in rule_edits::listed(&changes.rules) {
+    for (heading, diff) in rule_edits::headings_and_diffs(&changes.rule_edits) {
         let _ = writeln!(out, "* {}", escape_markdown(&heading));
         if !diff.is_empty() {
             let lines: Vec<String> = diff.iter().map(|line| escape_for_fence(line)).collect();
@@ -466,7 +469,7 @@ fn write_markdown_results(out: &mut String, compared: &Compared) {
         }
         out.push_str("\n</details>\n");
     }
-    if let Some(line) = old_findings(compared) {
+    if let Some(line) = old_findings_line(compared) {
         let _ = writeln!(out, "\n{}", escape_markdown(&line));
     }
 }
@@ -506,11 +509,11 @@ fn write_markdown_notes(out: &mut String, changes: &Changes) {
 
 /// Cuts an overlong comment at the end of a line, and closes an open `<details>` element.
 fn truncate_comment(out: &mut String) {
-    if out.len() <= LONGEST_COMMENT {
+    if out.len() <= MAX_COMMENT_BYTES {
         return;
     }
 
-    let limit = out.floor_char_boundary(LONGEST_COMMENT);
+    let limit = out.floor_char_boundary(MAX_COMMENT_BYTES);
     let last_line_end = out[..limit].rfind('\n').unwrap_or(0);
     out.truncate(last_line_end);
 
@@ -600,9 +603,9 @@ fn markdown_finding(group: &FindingGroup<'_>, number: usize) -> String {
 /// Renders the comparison as JSON.
 pub(super) fn json(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
-    let Changes { changed, remarks, .. } = changes;
+    let Changes { manifest_differences: changed, remarks, .. } = changes;
     let shared_runs: Vec<_> = changes
-        .shared
+        .deployments_sharing_results
         .iter()
         .map(|(system, others)| json!({ "system": system, "shared_by": others }))
         .collect();
@@ -614,7 +617,7 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
         "strict": compared.strict,
         "exit": exit(&changes.exit(compared.strict)),
         "changed": changed,
-        "rules": changes.rules,
+        "rules": changes.rule_edits,
         "changes": changes.changes,
         "findings": changes.findings,
         "undecided": changes.undecided,

@@ -29,7 +29,7 @@ pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
         // An event whose effect on the data got worse is preferred to one with only a new finding.
         let subjects: BTreeSet<_> = events.iter().map(|change| &change.subject).collect();
         let others = subjects.len() - 1;
-        harm(changes, first) + &and_more(others, &format!("{others} more Redis"))
+        describe_harm(changes, first) + &and_more(others, &format!("{others} more Redis"))
     } else if ending.exit == Exit::Conformant && has_only_old_faults(changes) {
         return "nothing got worse".into();
     } else {
@@ -57,7 +57,7 @@ fn has_only_old_faults(changes: &Changes) -> bool {
 }
 
 /// Describes how an event got worse for a Redis.
-fn harm(changes: &Changes, change: &Change) -> String {
+fn describe_harm(changes: &Changes, change: &Change) -> String {
     let redis = changes.in_input_terms(&change.system, &change.subject);
     let event = row_label(changes, change);
     if change.after == Some(Found::Fate(Fate::Loses)) && change.fate_got_worse() {
@@ -67,7 +67,7 @@ fn harm(changes: &Changes, change: &Change) -> String {
     let new_findings = change
         .findings
         .iter()
-        .filter(|index| !changes.is_old(**index))
+        .filter(|index| !changes.is_old_finding(**index))
         .map(|index| &changes.findings[*index].finding);
     // The first error is preferred, or else the first finding.
     match new_findings.min_by_key(|finding| finding.severity != Severity::Error) {
@@ -79,7 +79,7 @@ fn harm(changes: &Changes, change: &Change) -> String {
 /// Returns a sentence for each shared run, and one for all tests that an early end skipped.
 pub(super) fn coverage(changes: &Changes) -> Vec<String> {
     let mut lines = Vec::new();
-    for (tested_deployment, equal_deployments) in &changes.shared {
+    for (tested_deployment, equal_deployments) in &changes.deployments_sharing_results {
         lines.push(format!(
             "The same Redis as in {tested_deployment}, so they share its run: {}.",
             folder_list(equal_deployments)

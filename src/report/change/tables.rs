@@ -9,7 +9,7 @@
 use crate::{
     report::{
         diagnostic::references_to,
-        problem_list::{Detail, WHOLE_REPORT},
+        problem_list::{Detail, FULL_REPORT_FILE},
         shared::FindingNumbers,
         style::plural,
     },
@@ -22,10 +22,10 @@ use crate::{
 use std::path::Path;
 
 /// The most unchanged results to list by name. More are only counted.
-const MOST_NAMES: usize = 8;
+const MAX_LISTED_NAMES: usize = 8;
 /// If more guarantees than this get worse, one edit is the likely cause, and only the first gives
 /// its reason.
-const MOST_REASONS: usize = 3;
+const MAX_EXPLAINED_GUARANTEES: usize = 3;
 
 /// The guarantees of a system, or the events of each Redis that has these results.
 pub(super) struct ChangeTable {
@@ -82,9 +82,9 @@ impl ChangeTable {
             let table = Self {
                 owners: vec![owner],
                 rows,
-                unchanged: unchanged(changes, &unchanged_results),
+                unchanged: unchanged_lines(changes, &unchanged_results),
             };
-            match tables.iter_mut().find(|known| known.reads_like(&table)) {
+            match tables.iter_mut().find(|known| known.has_same_text_as(&table)) {
                 Some(known) => known.owners.extend(table.owners),
                 None => tables.push(table),
             }
@@ -94,7 +94,7 @@ impl ChangeTable {
         tables
     }
 
-    fn reads_like(&self, other: &Self) -> bool {
+    fn has_same_text_as(&self, other: &Self) -> bool {
         self.unchanged == other.unchanged
             && self.rows.iter().map(ChangeRow::cells).eq(other.rows.iter().map(ChangeRow::cells))
     }
@@ -137,7 +137,7 @@ impl ChangeRow {
     fn new(changes: &Changes, change: &Change, shown: &[usize], numbers: &FindingNumbers) -> Self {
         let mut findings: Vec<usize> =
             change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
-        if change.turn == Turn::Unknown && !change.is_loss() {
+        if change.turn == Turn::Unknown && !change.is_predicted_loss() {
             findings.clear();
         }
         let why = match change.turn {
@@ -161,12 +161,12 @@ impl ChangeRow {
 }
 
 /// Whether the change breaks too many guarantees of a system to explain each.
-pub(super) fn breaks_many(changes: &Changes, system: &str) -> bool {
+pub(super) fn breaks_many_guarantees(changes: &Changes, system: &str) -> bool {
     changes
         .turned(&[Turn::Worse])
         .filter(|change| change.system == system && change.is_of_guarantee())
         .count()
-        > MOST_REASONS
+        > MAX_EXPLAINED_GUARANTEES
 }
 
 /// Adds a row, or merges it into an existing row with the same result and reason.
@@ -182,10 +182,11 @@ fn add_row(
     };
     let is_further_reason =
         find_equal_row(&row).is_none() && rows.iter().any(|known| known.result == row.result);
-    let is_one_of_many =
-        change.is_of_guarantee() && is_further_reason && breaks_many(changes, &change.system);
+    let is_one_of_many = change.is_of_guarantee()
+        && is_further_reason
+        && breaks_many_guarantees(changes, &change.system);
     if is_one_of_many && detail != Detail::Verbose {
-        let why = format!("{WHOLE_REPORT} in the evidence folder says why");
+        let why = format!("{FULL_REPORT_FILE} in the evidence folder says why");
         row = ChangeRow { label: change.subject.clone(), why, findings: Vec::new(), ..row };
     }
 
@@ -238,7 +239,7 @@ pub(in crate::report) fn describe_change(changes: &Changes, change: &Change) -> 
         Turn::Unknown => describe_unknown(change, &before, after),
         Turn::Better => transition(&before, after),
 
-        Turn::Accepted if change.is_loss() => "ACCEPTED".into(),
+        Turn::Accepted if change.is_predicted_loss() => "ACCEPTED".into(),
         Turn::Accepted if change.is_of_guarantee() && change.after.is_none() => {
             "ACCEPTED; no longer tested".into()
         }
@@ -263,7 +264,7 @@ pub(in crate::report) fn describe_change(changes: &Changes, change: &Change) -> 
 /// Describes the result of one version. The text is empty if that version has no result.
 fn result_label(change: &Change, result: Option<Found>) -> String {
     let is_failover =
-        Event::from_words(&change.what).is_some_and(|event| event.traits().master.is_some());
+        Event::from_words(&change.what).is_some_and(|event| event.traits().master_fault.is_some());
     match result {
         Some(Found::Fate(Fate::Waits)) if is_failover => {
             "waits for its master, then keeps all writes".into()
@@ -291,7 +292,7 @@ fn describe_worse(change: &Change, before: &str, after: String) -> String {
 
 fn describe_unknown(change: &Change, before: &str, after: String) -> String {
     let was_tried = change.after != Some(Found::Fate(Fate::NotTried));
-    if change.is_loss() {
+    if change.is_predicted_loss() {
         "UNDECIDED".into()
     } else if change.after == Some(Found::Fate(Fate::NeverStarts)) {
         "not tested: NEVER STARTS".into()
@@ -309,7 +310,7 @@ fn transition(before: &str, after: String) -> String {
 }
 
 /// The lines for the results that did not change. Long lists are counted.
-fn unchanged(changes: &Changes, unchanged_results: &[&Change]) -> Vec<String> {
+fn unchanged_lines(changes: &Changes, unchanged_results: &[&Change]) -> Vec<String> {
     let (untested, good): (Vec<&Change>, Vec<&Change>) =
         unchanged_results.iter().copied().partition(|change| is_untested(change));
     let mut lines = Vec::new();
@@ -319,7 +320,11 @@ fn unchanged(changes: &Changes, unchanged_results: &[&Change]) -> Vec<String> {
         let names: Vec<String> = results.iter().map(|change| row_label(changes, change)).collect();
         lines.push(format!(
             "{label}: {}",
-            if names.len() > MOST_NAMES { plural(names.len(), noun) } else { names.join(", ") }
+            if names.len() > MAX_LISTED_NAMES {
+                plural(names.len(), noun)
+            } else {
+                names.join(", ")
+            }
         ));
     }
     lines

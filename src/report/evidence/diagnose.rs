@@ -25,7 +25,7 @@ pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
     }
     let Some(pods) = fetch(evidence, "Pod", target.list("Pod", None)).await else { return };
     for pod in &pods {
-        for container in containers(pod) {
+        for container in started_containers(pod) {
             let ContainerRef { namespace, pod: pod_name, container: name } = &container;
             let stem = format!("logs/{namespace}.{pod_name}.{name}");
             let previous = false;
@@ -59,7 +59,7 @@ async fn fetch<T>(
 }
 
 /// Containers that have been started at least once.
-fn containers(pod: &Value) -> Vec<ContainerRef> {
+fn started_containers(pod: &Value) -> Vec<ContainerRef> {
     let metadata = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_owned();
     ContainerStatus::all(pod)
         .filter(|status| {
@@ -87,7 +87,7 @@ mod tests {
             ],
         }});
         let names: Vec<String> =
-            containers(&pod).into_iter().map(|container| container.container).collect();
+            started_containers(&pod).into_iter().map(|container| container.container).collect();
         assert_eq!(names, ["init", "redis"]);
         assert_eq!(
             (

@@ -11,10 +11,10 @@ use std::{
 
 /// How many lines above the quoted one the redactor sees. They can mark a value as a password, as
 /// `- auth-pass` and `- mymaster` do.
-const CONTEXT: usize = 3;
+const CONTEXT_LINES: usize = 3;
 /// The longest line that is quoted, in bytes. A longer line is generated, and of no use to a
 /// reader.
-const LONGEST: usize = 2000;
+const MAX_LINE_BYTES: usize = 2000;
 
 /// Reads each file once, and redacts equal lines once. The redactor must know its secrets before
 /// the first excerpt.
@@ -38,7 +38,8 @@ impl Excerpts {
         let lines =
             self.files.entry(Arc::clone(&place.file)).or_insert_with(|| read_lines(&place.file));
         let text = with_context(lines, index)?;
-        let redacted = self.redacted.entry(text).or_insert_with_key(|text| redactor.source(text));
+        let redacted =
+            self.redacted.entry(text).or_insert_with_key(|text| redactor.redact_source(text));
         redacted.lines().next_back().map(str::to_owned)
     }
 }
@@ -51,12 +52,12 @@ fn read_lines(path: &Path) -> Vec<String> {
 /// Returns the line at `index` after its context, or `None` if the line must not be quoted.
 fn with_context(lines: &[String], index: usize) -> Option<String> {
     let line = lines.get(index)?;
-    let is_readable = !line.trim().is_empty() && line.len() <= LONGEST;
+    let is_readable = !line.trim().is_empty() && line.len() <= MAX_LINE_BYTES;
     // `literals` holds the values of a Kustomize `secretGenerator`.
     if !is_readable || line.contains("literals") || is_in_secret(lines, index) {
         return None;
     }
-    Some(lines[index.saturating_sub(CONTEXT)..=index].join("\n"))
+    Some(lines[index.saturating_sub(CONTEXT_LINES)..=index].join("\n"))
 }
 
 /// Whether the YAML document around the line at `index` is a Secret.

@@ -9,7 +9,7 @@ use crate::{
     base::{
         redact::{
             Redactor,
-            names::{ANY, mentions},
+            names::{ALL_SECRET_KINDS, mentions},
         },
         time::rfc3339,
     },
@@ -79,7 +79,7 @@ impl Evidence {
     /// # Errors
     /// An object cannot be written as YAML.
     pub fn manifests(&self, set: &ManifestSet) -> anyhow::Result<()> {
-        set.teach_secrets(&self.redactor);
+        set.register_secrets(&self.redactor);
         // YAML indents, folds and quotes a value, after which the redactor could no longer find it.
         let mut redacted = set.clone();
         for object in &mut redacted.objects {
@@ -108,7 +108,7 @@ impl Evidence {
     /// Learns the credential in an HTTP header.
     pub(crate) fn secrets_of_header(&self, name: &str, value: &str) {
         self.secrets_of(&serde_json::json!({ name: value }));
-        let name_suggests_secret = mentions(name, ANY);
+        let name_suggests_secret = mentions(name, ALL_SECRET_KINDS);
         if name_suggests_secret {
             // The credential is the last word: a scheme such as `Bearer` is not secret.
             for part in value.split(';') {

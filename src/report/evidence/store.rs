@@ -23,12 +23,12 @@ const KEPT_RUNS: usize = 10;
 /// Free space in MiB without which a run is not begun.
 const MIN_FREE_MIB: u64 = 32;
 /// Marks a folder as a run's; it is locked while the run lives.
-const LOCK: &str = ".run";
+const LOCK_FILE: &str = ".run";
 /// The link to the newest run.
 const LATEST: &str = "latest";
 /// The maximum length in bytes of the guarantee's id and of the scenario's name in the name of a
 /// scenario's folder.
-const LONGEST_NAME: usize = 48;
+const MAX_NAME_BYTES: usize = 48;
 
 /// Where the evidence of one run goes.
 #[derive(Debug)]
@@ -47,11 +47,12 @@ pub struct Store {
 /// The path does not exist, or its file system does not report its free space.
 pub fn free_mebibytes(path: &Path) -> io::Result<u64> {
     let status = statvfs(path)?;
-    Ok(wide(status.blocks_available()).saturating_mul(wide(status.fragment_size())) >> 20)
+    Ok(widen_to_u64(status.blocks_available()).saturating_mul(widen_to_u64(status.fragment_size()))
+        >> 20)
 }
 
 /// Widens a block count, whose integer type differs between operating systems.
-fn wide(number: impl Into<u64>) -> u64 {
+fn widen_to_u64(number: impl Into<u64>) -> u64 {
     number.into()
 }
 
@@ -141,7 +142,7 @@ impl Store {
             fs::write(root.join(".gitignore"), "*\n").map_err(unwritable)?;
         }
 
-        let mut lock = File::create(folder.join(LOCK)).map_err(unwritable)?;
+        let mut lock = File::create(folder.join(LOCK_FILE)).map_err(unwritable)?;
         lock.write_all(run_id.as_bytes()).and_then(|()| lock.sync_data()).map_err(unwritable)?;
         let lock = Flock::lock(lock, FlockArg::LockExclusiveNonblock)
             .map_err(|(_, error)| unwritable(error.into()))?;
@@ -198,8 +199,8 @@ impl Store {
         scenario: &str,
         number: usize,
     ) -> Result<Evidence, EvidenceError> {
-        let id = slug(guarantee, LONGEST_NAME);
-        let name = slug(&scenario.to_lowercase(), LONGEST_NAME);
+        let id = slug(guarantee, MAX_NAME_BYTES);
+        let name = slug(&scenario.to_lowercase(), MAX_NAME_BYTES);
         // If the scenario's name begins with the guarantee's id, the id is not repeated.
         let name = name.strip_prefix(&format!("{}-", id.to_lowercase())).unwrap_or(&name);
         for number in number.. {
@@ -228,7 +229,7 @@ fn prune(root: &Path, current_run_id: &str) -> io::Result<Option<String>> {
         let may_be_old_run =
             path.file_name().is_some_and(|name| name != current_run_id) && !path.is_symlink();
         if may_be_old_run
-            && let Ok(lock) = File::open(path.join(LOCK))
+            && let Ok(lock) = File::open(path.join(LOCK_FILE))
             && Flock::lock(lock, FlockArg::LockExclusiveNonblock).is_ok()
         {
             finished.push(path);
@@ -264,7 +265,7 @@ fn update_latest_link(root: &Path, run_id: &str) -> io::Result<()> {
 
 /// Redacts the texts of a finding. The title of a rule's finding stays as it is.
 fn redact_texts(redactor: &Redactor, finding: &mut Finding) {
-    let is_of_rule = finding.is_of_rule();
+    let is_of_rule = finding.is_from_rule();
     redact_each(redactor, finding.evidence.iter_mut());
     finding.text = redactor.text(&finding.text);
     if !is_of_rule {

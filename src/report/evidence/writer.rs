@@ -33,11 +33,11 @@ struct EvidenceWriter {
     folder: PathBuf,
     redactor: Redactor,
     timeline: BufWriter<File>,
-    hash: Sha256,
-    written: u64,
-    left_out: u64,
-    files: Vec<Value>,
-    names: BTreeSet<PathBuf>,
+    timeline_hash: Sha256,
+    timeline_bytes: u64,
+    dropped_lines: u64,
+    index_entries: Vec<Value>,
+    used_names: BTreeSet<PathBuf>,
     first_error: Option<EvidenceError>,
 }
 
@@ -54,11 +54,11 @@ pub(super) fn start(
         folder: folder.to_path_buf(),
         redactor,
         timeline,
-        hash: Sha256::new(),
-        written: 0,
-        left_out: 0,
-        files: Vec::new(),
-        names: BTreeSet::new(),
+        timeline_hash: Sha256::new(),
+        timeline_bytes: 0,
+        dropped_lines: 0,
+        index_entries: Vec::new(),
+        used_names: BTreeSet::new(),
         first_error: None,
     };
     thread::Builder::new()
@@ -73,8 +73,8 @@ impl EvidenceWriter {
     fn run(mut self, messages: Receiver<WriterMessage>) {
         while let Ok(message) = messages.recv() {
             match message {
-                WriterMessage::Line(line) => self.line(line),
-                WriterMessage::File { name, bytes } => self.file(&name, &bytes),
+                WriterMessage::Line(line) => self.write_line(line),
+                WriterMessage::File { name, bytes } => self.write_file(&name, &bytes),
                 WriterMessage::Finish { result, done } => {
                     self.close(Some(result));
                     let result = self.first_error.take().map_or(Ok(()), Err);
@@ -87,20 +87,20 @@ impl EvidenceWriter {
         self.close(None);
     }
 
-    fn line(&mut self, line: Value) {
+    fn write_line(&mut self, line: Value) {
         let mut line = self.redactor.json(line).to_string();
         line.push('\n');
-        if self.written + line.len() as u64 > MAX_TIMELINE_BYTES {
-            self.left_out += 1;
+        if self.timeline_bytes + line.len() as u64 > MAX_TIMELINE_BYTES {
+            self.dropped_lines += 1;
             return;
         }
-        self.written += line.len() as u64;
-        self.hash.update(&line);
+        self.timeline_bytes += line.len() as u64;
+        self.timeline_hash.update(&line);
         let result = self.timeline.write_all(line.as_bytes());
         self.record_error("timeline.jsonl".into(), result);
     }
 
-    fn file(&mut self, name: &str, bytes: &[u8]) {
+    fn write_file(&mut self, name: &str, bytes: &[u8]) {
         let name = self.free_name(name);
         let redacted = self.redactor.bytes(bytes);
         let kept = truncate_middle(&redacted);
@@ -110,7 +110,7 @@ impl EvidenceWriter {
         let path = self.folder.join(&name);
         let result =
             path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, &kept));
-        self.files.push(index_entry(&name, &kept, original_size));
+        self.index_entries.push(index_entry(&name, &kept, original_size));
         drop(redacted);
         self.record_error(name, result);
     }
@@ -126,7 +126,7 @@ impl EvidenceWriter {
 
         let mut candidate = safe_name.clone();
         let mut number = 2;
-        while !self.names.insert(candidate.clone()) {
+        while !self.used_names.insert(candidate.clone()) {
             let stem = safe_name.file_stem().unwrap_or_default().to_string_lossy();
             let extension = safe_name
                 .extension()
@@ -140,12 +140,12 @@ impl EvidenceWriter {
 
     /// Finishes the folder. The index is written last, so a folder without one is incomplete.
     fn close(&mut self, result: Option<Value>) {
-        if self.left_out > 0 {
+        if self.dropped_lines > 0 {
             let reason = format!("a timeline has at most {MAX_TIMELINE_BYTES} bytes");
-            let line = json!({"kind": "cut", "lines": self.left_out, "because": reason});
+            let line = json!({"kind": "cut", "lines": self.dropped_lines, "because": reason});
             let line = format!("{line}\n");
-            self.hash.update(&line);
-            self.written += line.len() as u64;
+            self.timeline_hash.update(&line);
+            self.timeline_bytes += line.len() as u64;
             let written = self.timeline.write_all(line.as_bytes());
             self.record_error("timeline.jsonl".into(), written);
         }
@@ -157,7 +157,7 @@ impl EvidenceWriter {
             let result =
                 serde_json::to_vec_pretty(&self.redactor.json(result)).map_err(io::Error::from);
             let written = result.and_then(|bytes| {
-                self.files.push(index_entry(Path::new("result.json"), &bytes, None));
+                self.index_entries.push(index_entry(Path::new("result.json"), &bytes, None));
                 fs::write(self.folder.join("result.json"), bytes)
             });
             self.record_error("result.json".into(), written);
@@ -165,12 +165,12 @@ impl EvidenceWriter {
 
         let timeline = json!({
             "name": "timeline.jsonl",
-            "bytes": self.written,
-            "sha256": hex(self.hash.clone()),
-            "lines_left_out": self.left_out,
+            "bytes": self.timeline_bytes,
+            "sha256": hex(self.timeline_hash.clone()),
+            "lines_left_out": self.dropped_lines,
         });
-        self.files.insert(0, timeline);
-        let index = json!({"schema": 1, "finished": finished, "files": self.files});
+        self.index_entries.insert(0, timeline);
+        let index = json!({"schema": 1, "finished": finished, "files": self.index_entries});
         let written = serde_json::to_vec_pretty(&index)
             .map_err(io::Error::from)
             .and_then(|bytes| fs::write(self.folder.join("manifest.json"), bytes));

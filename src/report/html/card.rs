@@ -22,18 +22,18 @@ use crate::{
 use maud::{Markup, html};
 
 /// The maximum width of a text below a heading, in columns.
-const LONGEST_TEXT: usize = 320;
+const MAX_LEAD_COLUMNS: usize = 320;
 /// The maximum width of a line in the fold, in columns. The evidence folder has the rest.
-const LONGEST_LINE: usize = 2000;
+const MAX_LINE_COLUMNS: usize = 2000;
 /// The most rows that a card links to. Each row links back.
-const MOST_LINKS: usize = 8;
+const MAX_LINKS: usize = 8;
 
 /// A problem to fix, or a reason why something was not tested.
 pub(super) struct Card<'a> {
     /// Counts from 1. It is shown only for a problem.
     number: usize,
     /// Whether the card only explains why something was not tested.
-    is_reason: bool,
+    explains_untested: bool,
     urgency: Urgency,
     title: String,
     text: String,
@@ -51,7 +51,7 @@ pub(super) struct Card<'a> {
     /// The guarantees that the problem affects.
     guarantees: Vec<&'a Guarantee<'a>>,
     /// The indices of its findings among those of the run.
-    indices: Vec<usize>,
+    finding_indices: Vec<usize>,
 }
 
 /// The named notes of a card.
@@ -67,7 +67,9 @@ struct CardNotes {
 pub(super) fn cards_for_run<'a>(results: &'a ProblemInputs<'a>) -> Vec<Card<'a>> {
     let problems = results.problems();
     let mut untested = reasons(&results.guarantees);
-    untested.retain(|reason| !problems.iter().any(|problem| problem.ends(reason.scenario)));
+    untested.retain(|reason| {
+        !problems.iter().any(|problem| problem.caused_failure_of(reason.scenario))
+    });
 
     let mut cards: Vec<Card<'a>> = problems.into_iter().map(Card::from_problem).collect();
     cards.extend(untested.iter().map(Card::from_untested));
@@ -79,8 +81,8 @@ pub(super) fn by_urgency(mut cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
     cards
 }
 
-pub(super) fn cards_for_faults<'a>(groups: &[FindingGroup<'a>]) -> Vec<Card<'a>> {
-    numbered(groups.iter().map(|group| Card::from_fault(group, &[])).collect())
+pub(super) fn cards_for_finding_groups<'a>(groups: &[FindingGroup<'a>]) -> Vec<Card<'a>> {
+    numbered(groups.iter().map(|group| Card::from_finding_group(group, &[])).collect())
 }
 
 fn numbered(cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
@@ -91,7 +93,7 @@ impl<'a> Card<'a> {
     fn new(urgency: Urgency, title: String, text: String) -> Self {
         Self {
             number: 0,
-            is_reason: false,
+            explains_untested: false,
             urgency,
             title,
             text,
@@ -102,7 +104,7 @@ impl<'a> Card<'a> {
             details: Vec::new(),
             failures: Vec::new(),
             guarantees: Vec::new(),
-            indices: Vec::new(),
+            finding_indices: Vec::new(),
         }
     }
 
@@ -117,7 +119,7 @@ impl<'a> Card<'a> {
 
     fn from_problem(problem: ReportedProblem<'a, 'a>) -> Self {
         let mut card = match &problem.source {
-            ProblemSource::Finding(group) => Self::from_fault(group, &problem.affected),
+            ProblemSource::Finding(group) => Self::from_finding_group(group, &problem.affected),
             ProblemSource::Failure(Reason { scenario, .. }) | ProblemSource::Crash(scenario) => {
                 Self::from_scenario(&problem, scenario)
             }
@@ -127,7 +129,7 @@ impl<'a> Card<'a> {
                 card.failures.push(reason.scenario);
             }
         }
-        for source in &problem.repeats {
+        for source in &problem.further_sources {
             for (_, finding) in source.findings() {
                 if finding.text != card.text {
                     card.details.push(("also", finding.text.clone()));
@@ -137,7 +139,7 @@ impl<'a> Card<'a> {
         Self {
             urgency: problem.urgency,
             guarantees: problem.affected,
-            indices: problem.findings,
+            finding_indices: problem.findings,
             ..card
         }
     }
@@ -148,8 +150,8 @@ impl<'a> Card<'a> {
         for excerpt in scenario.errors().filter_map(|error| error.excerpt.as_ref()) {
             details.push(("source", excerpt.trim().to_owned()));
         }
-        details.extend(scenario.causes().skip(1).map(|cause| ("also", cause.text.clone())));
-        details.extend(scenario.causes().map(|cause| ("rule", cause.id.clone())));
+        details.extend(scenario.rule_errors().skip(1).map(|cause| ("also", cause.text.clone())));
+        details.extend(scenario.rule_errors().map(|cause| ("rule", cause.id.clone())));
         let card = Self::new(problem.urgency, problem.source.title(), problem.text());
         Self {
             places: scenario.lines_to_edit().collect(),
@@ -159,7 +161,7 @@ impl<'a> Card<'a> {
         }
     }
 
-    fn from_fault(group: &FindingGroup<'a>, affected: &[&Guarantee<'_>]) -> Self {
+    fn from_finding_group(group: &FindingGroup<'a>, affected: &[&Guarantee<'_>]) -> Self {
         let reported = group.first;
         let finding = &reported.finding;
 
@@ -185,7 +187,7 @@ impl<'a> Card<'a> {
             places: finding.place.iter().collect(),
             findings: vec![finding],
             details,
-            indices: group.indices.clone(),
+            finding_indices: group.indices.clone(),
             ..Self::new(urgency_of_finding(finding), finding.title(), finding.text.clone())
         }
     }
@@ -200,23 +202,23 @@ impl<'a> Card<'a> {
             None => (reason.text(), None),
         };
         Self {
-            is_reason: true,
+            explains_untested: true,
             snippet,
             failures: vec![reason.scenario],
             ..Self::new(Urgency::NotTested, title, text)
         }
     }
 
-    fn ends_a_scenario_of(&self, row: &PageRow<'_>) -> bool {
+    fn caused_a_failure_in(&self, row: &PageRow<'_>) -> bool {
         self.failures
             .iter()
             .any(|failure| row.scenarios.iter().any(|scenario| scenario.has_same_cause_as(failure)))
     }
 
     pub(super) fn concerns(&self, row: &PageRow<'_>) -> bool {
-        self.ends_a_scenario_of(row)
+        self.caused_a_failure_in(row)
             || self.guarantees.iter().any(|guarantee| row.shows_guarantee(guarantee))
-            || self.indices.iter().any(|index| row.findings.contains(index))
+            || self.finding_indices.iter().any(|index| row.findings.contains(index))
     }
 
     fn kind(&self) -> &'static str {
@@ -232,7 +234,7 @@ impl<'a> Card<'a> {
     pub(super) fn link(&self) -> Markup {
         html! {
             a href={ "#problem_" (self.number) } {
-                @if self.is_reason { "Reason" } @else { (self.kind()) " " (self.number) }
+                @if self.explains_untested { "Reason" } @else { (self.kind()) " " (self.number) }
             }
         }
     }
@@ -248,7 +250,8 @@ impl<'a> Card<'a> {
         let mut shown: Vec<(&'static str, String)> = Vec::new();
         let mut folded = Vec::new();
         for (name, text) in [("seen", rest)].into_iter().chain(notes).chain(details) {
-            let lines: Vec<_> = text.lines().map(|line| Style::cut(line, LONGEST_LINE)).collect();
+            let lines: Vec<_> =
+                text.lines().map(|line| Style::cut(line, MAX_LINE_COLUMNS)).collect();
             let note = (name, lines.join("\n"));
             if text.is_empty() || shown.contains(&note) || folded.contains(&note) {
                 continue;
@@ -270,7 +273,7 @@ impl<'a> Card<'a> {
             .text
             .lines()
             .next()
-            .filter(|line| Style::columns(line) <= LONGEST_TEXT)
+            .filter(|line| Style::columns(line) <= MAX_LEAD_COLUMNS)
             .unwrap_or_default();
         let lead_adds_to_title =
             !lead.is_empty() && !lead.trim_end_matches('.').eq_ignore_ascii_case(&self.title);
@@ -287,12 +290,12 @@ impl<'a> Card<'a> {
         let (blocked, affected): (Vec<_>, Vec<_>) = concerned.into_iter().partition(|row| {
             row.mark == OutcomeMark::Blocked
                 && self.urgency.is_error()
-                && self.ends_a_scenario_of(row)
+                && self.caused_a_failure_in(row)
         });
 
         html! {
             li class={ "problem card " (self.mark().class()) } id={ "problem_" (self.number) } {
-                span.sign { @if self.is_reason { "–" } @else { (self.number) } }
+                span.sign { @if self.explains_untested { "–" } @else { (self.number) } }
                 h3 { (prose(&self.title)) }
                 @if lead_adds_to_title { p { (sentence(lead)) } }
                 @if let Some(citation) = own_demand { p { (sentence(&citation.to_string())) } }
@@ -320,10 +323,10 @@ fn links(verb: &str, rows: &[&PageRow<'_>]) -> Markup {
         @if !rows.is_empty() {
             span {
                 (verb) " "
-                @for (index, row) in rows.iter().take(MOST_LINKS).enumerate() {
+                @for (index, row) in rows.iter().take(MAX_LINKS).enumerate() {
                     @if index > 0 { ", " } (row.link())
                 }
-                @if rows.len() > MOST_LINKS { " and " (rows.len() - MOST_LINKS) " more" }
+                @if rows.len() > MAX_LINKS { " and " (rows.len() - MAX_LINKS) " more" }
                 @if rows.len() == 1 && rows[0].guarantee.is_some() {
                     " “" (prose(&rows[0].text)) "”"
                 }

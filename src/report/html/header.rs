@@ -21,7 +21,7 @@ use maud::{Markup, html};
 use std::path::PathBuf;
 
 /// The most names that are listed. If there are more, only their number is shown.
-const MOST_NAMES: usize = 3;
+const MAX_LISTED_NAMES: usize = 3;
 const COMMIT_DIGITS: usize = 10;
 
 /// Where a system comes from.
@@ -63,7 +63,7 @@ impl SystemOrigin {
 pub(super) fn name(systems: &[&str]) -> String {
     match systems {
         [] | ["."] => "Redis".into(),
-        few if few.len() <= MOST_NAMES => few.join(", "),
+        few if few.len() <= MAX_LISTED_NAMES => few.join(", "),
         many => plural(many.len(), "deployment"),
     }
 }
@@ -103,7 +103,7 @@ pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Markup {
     let facts = html! {
         dl.about {
             (fact("Documents", &documents(extras)))
-            @if redis_names.len() <= MOST_NAMES {
+            @if redis_names.len() <= MAX_LISTED_NAMES {
                 (fact("Redis", &html! { (redis_names.join(", ")) }))
             }
             (fact("Revision", &revisions(extras.origins)))
@@ -180,8 +180,8 @@ fn to_float(count: usize) -> f64 {
 
 /// Renders the bar of outcomes. The list below it repeats the same counts as text.
 fn bar(page: &Page<'_>) -> Markup {
-    let counts = page.counts();
-    let (guarantees, events) = page.sizes();
+    let counts = page.counts_by_mark();
+    let (guarantees, events) = page.guarantee_and_event_counts();
     let share = |count: usize| svg::percent(to_float(count) / to_float(guarantees + events));
 
     let sizes = [

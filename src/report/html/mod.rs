@@ -19,7 +19,7 @@ use super::{
     caveats, command_line, diagnostic,
     mark::OutcomeMark,
     nearby,
-    problems::{ProblemInputs, SHOWN_WHOLE},
+    problems::{MAX_SHOWN_IN_FULL, ProblemInputs},
     shared,
     style::{plural, strip_control_chars},
     terminal::common_notes,
@@ -43,7 +43,7 @@ struct Page<'a> {
     groups: Vec<RowGroup<'a>>,
     cards: Vec<Card<'a>>,
     /// The notes that many guarantees share. They appear once, in the footer.
-    common: BTreeSet<String>,
+    common_notes: BTreeSet<String>,
 }
 
 impl<'a> Page<'a> {
@@ -52,7 +52,7 @@ impl<'a> Page<'a> {
     }
 
     /// How many rows have each mark.
-    fn counts(&self) -> BTreeMap<OutcomeMark, usize> {
+    fn counts_by_mark(&self) -> BTreeMap<OutcomeMark, usize> {
         let mut counts = BTreeMap::new();
         for row in self.rows() {
             *counts.entry(row.mark).or_default() += 1;
@@ -61,7 +61,7 @@ impl<'a> Page<'a> {
     }
 
     /// How many rows are guarantees, and how many are events.
-    fn sizes(&self) -> (usize, usize) {
+    fn guarantee_and_event_counts(&self) -> (usize, usize) {
         let guarantees = self.rows().filter(|row| row.guarantee.is_some()).count();
         (guarantees, self.rows().count() - guarantees)
     }
@@ -87,7 +87,7 @@ pub(super) fn render(run: &RunReport, extras: Extras<'_>) -> String {
         run,
         groups: row::groups(run, &guarantees, &results.findings),
         cards: card::cards_for_run(&results),
-        common: common_notes(&guarantees),
+        common_notes: common_notes(&guarantees),
     };
     let rows = Vec::from_iter(page.rows());
     let hints = diagnostic::hints(&run.verdict.hints());
@@ -95,7 +95,7 @@ pub(super) fn render(run: &RunReport, extras: Extras<'_>) -> String {
         (svg::patterns())
         (header::render(&page, extras))
         main {
-            (card::section(&page.cards, &rows, SHOWN_WHOLE, hints.as_deref()))
+            (card::section(&page.cards, &rows, MAX_SHOWN_IN_FULL, hints.as_deref()))
             (row::section(&page))
             (super::exemptions::html(&run.verdict.exemptions))
             (caveats(&page, &guarantees))
@@ -109,7 +109,7 @@ pub(super) fn render(run: &RunReport, extras: Extras<'_>) -> String {
 /// Writes the page of `check`.
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     let ending = predicted.exit();
-    let cards = card::cards_for_faults(&shared::group(&predicted.findings));
+    let cards = card::cards_for_finding_groups(&shared::group(&predicted.findings));
     let deployments: Vec<&str> =
         predicted.deployments.iter().map(|deployment| deployment.name.as_str()).collect();
     let name = header::name(&deployments);
@@ -131,7 +131,7 @@ pub(super) fn comparison(
     findings: &[Reported],
     report: &str,
 ) -> String {
-    let cards = card::by_urgency(card::cards_for_faults(&shared::group(findings)));
+    let cards = card::by_urgency(card::cards_for_finding_groups(&shared::group(findings)));
     let body = html! {
         (header::frame(name, &ending.exit.label(), ending, is_green, &html! {}))
         main {
@@ -253,7 +253,7 @@ fn footer(page: &Page<'_>) -> Markup {
     }
     about.push(("result", result));
 
-    let remarks = Vec::from_iter(run.verdict.remarks.iter().chain(&page.common));
+    let remarks = Vec::from_iter(run.verdict.remarks.iter().chain(&page.common_notes));
     html! {
         footer id="command" {
             h2 { "This run" }

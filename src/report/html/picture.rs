@@ -8,7 +8,7 @@
 
 use crate::{
     report::{
-        effects::{short, summary},
+        effects::{brief_duration, summary},
         style::{Style, plural},
     },
     verdicts::history::{Event, EventKind, History, Server, Span, State, Writes},
@@ -26,7 +26,7 @@ pub(super) const LABEL_GAP: f64 = 7.0;
 /// The most steps on the time axis, so that their labels fit.
 const MAX_AXIS_STEPS: u128 = 6;
 /// A longer name, such as the generated one of a pod, leaves no room to say what happens to it.
-const LONGEST_NAME: usize = 14;
+const MAX_NAME_BYTES: usize = 14;
 
 /// The layout of a chart, from top to bottom.
 #[derive(Debug, PartialEq)]
@@ -90,9 +90,9 @@ pub(super) struct XRange {
 pub(super) struct MeasuredSpan {
     /// The CSS class: `rto`, `rpo`, `limit`, or `two` for two masters.
     pub(super) name: &'static str,
-    pub(super) part: XRange,
+    pub(super) range: XRange,
     /// Whether the period lasts beyond the end of the chart.
-    pub(super) open: bool,
+    pub(super) is_open_ended: bool,
     pub(super) label: ChartLabel,
 }
 
@@ -115,7 +115,7 @@ impl Picture {
         let scale = Scale(history.span);
         let (flags, flag_rows) = flags(&history.events, scale);
         let two_masters = history.two_masters.as_ref().map(|period| {
-            let text = format!("two writable masters for {}", short(period.span.time()));
+            let text = format!("two writable masters for {}", brief_duration(period.span.time()));
             scale.measure("two", period.span, text)
         });
 
@@ -123,7 +123,11 @@ impl Picture {
             summary: summary(history),
             flags,
             flag_rows,
-            histograms: history.writes.iter().flat_map(|writes| fates(writes, scale)).collect(),
+            histograms: history
+                .writes
+                .iter()
+                .flat_map(|writes| write_histograms(writes, scale))
+                .collect(),
             measures: recovery_measures(history, scale),
             servers: history.servers.iter().map(|server| lane(server, scale)).collect(),
             two_masters,
@@ -139,24 +143,24 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
         let text = if loss.total {
             format!("total loss of {}", plural(loss.writes, "write"))
         } else {
-            format!("RPO {}, {} lost", short(loss.span.time()), loss.writes)
+            format!("RPO {}, {} lost", brief_duration(loss.span.time()), loss.writes)
         };
         measures.push(scale.measure("rpo", loss.span, text));
     }
 
     if let Some(outage) = &history.outage {
         let text = if outage.recovered {
-            format!("down {} (RTO)", short(outage.span.time()))
+            format!("down {} (RTO)", brief_duration(outage.span.time()))
         } else {
             "writes had not come through again".into()
         };
         let mut bracket = scale.measure("rto", outage.span, text);
-        bracket.open |= !outage.recovered;
+        bracket.is_open_ended |= !outage.recovered;
         measures.push(bracket);
     }
 
     if let Some(limit) = &history.limit {
-        let text = format!("limit {}", short(limit.span.time()));
+        let text = format!("limit {}", brief_duration(limit.span.time()));
         measures.push(scale.measure("limit", limit.span, text));
     }
     measures
@@ -172,13 +176,13 @@ impl Scale {
         (since / self.0.time().as_secs_f64().max(0.001)).clamp(0.0, 1.0)
     }
 
-    fn part(self, span: Span) -> XRange {
+    fn range_of(self, span: Span) -> XRange {
         XRange { from: self.at(span.from), until: self.at(span.until) }
     }
 
     /// Lays out the bracket for a period, with `text` as its label.
     fn measure(self, name: &'static str, span: Span, text: String) -> MeasuredSpan {
-        let part = self.part(span);
+        let part = self.range_of(span);
         let label_width = (width(&text) + LABEL_GAP) / MIN_CHART_WIDTH;
         // The label has its row to itself. It starts with the bracket if it fits, else it ends with
         // the bracket, else it starts at the left edge.
@@ -189,8 +193,8 @@ impl Scale {
         };
         MeasuredSpan {
             name,
-            part,
-            open: span.until > self.0.until,
+            range: part,
+            is_open_ended: span.until > self.0.until,
             label: ChartLabel { at, is_right_aligned, text },
         }
     }
@@ -250,7 +254,7 @@ fn flag_text(event: &Event) -> String {
         EventKind::Fault | EventKind::Writable | EventKind::Ready => {
             let clause = event.what.split(", which ").next().unwrap_or_default();
             match clause.split_once(' ') {
-                Some((name, rest)) if name.len() > LONGEST_NAME => {
+                Some((name, rest)) if name.len() > MAX_NAME_BYTES => {
                     rest.trim_start_matches("is ").to_owned()
                 }
                 _ => clause.to_owned(),
@@ -293,8 +297,9 @@ fn is_clear_of(label: &ChartLabel, row: usize, other: &Flag) -> bool {
 }
 
 /// Returns a histogram of the acknowledged writes, and one for each other outcome that occurred.
-fn fates(writes: &Writes, scale: Scale) -> Vec<WriteHistogram> {
-    let active_periods: Vec<XRange> = writes.went_on.iter().map(|span| scale.part(*span)).collect();
+fn write_histograms(writes: &Writes, scale: Scale) -> Vec<WriteHistogram> {
+    let active_periods: Vec<XRange> =
+        writes.went_on.iter().map(|span| scale.range_of(*span)).collect();
     let mut histograms = vec![histogram(
         "acknowledged",
         &writes.acknowledged,
@@ -355,7 +360,11 @@ fn lane(server: &Server, scale: Scale) -> Lane {
     let name = reversed(&ChartLabel::at(0.0, &reversed(&server.name)).text);
     Lane {
         name,
-        states: server.stood.iter().map(|period| (period.state, scale.part(period.span))).collect(),
+        states: server
+            .stood
+            .iter()
+            .map(|period| (period.state, scale.range_of(period.span)))
+            .collect(),
     }
 }
 
@@ -452,7 +461,7 @@ mod tests {
         assert_eq!(names(&picture), ["down 1.50 s (RTO)", "limit 60 s"]);
         let limit = &picture.measures[1];
         assert!(
-            limit.open && (limit.part.until - 1.0).abs() < f64::EPSILON,
+            limit.is_open_ended && (limit.range.until - 1.0).abs() < f64::EPSILON,
             "it ends beyond the picture: {limit:?}"
         );
         assert_eq!(

@@ -10,7 +10,9 @@ use super::{
 };
 use crate::{
     report::{RunReport, capitalize, mark::OutcomeMark, style::seconds, survival, terminal::notes},
-    verdicts::{Guarantee, REFUTED, Reported, ScenarioResult, is_generic, survival::Survivals},
+    verdicts::{
+        Guarantee, REFUTED_PREFIX, Reported, ScenarioResult, is_generic, survival::Survivals,
+    },
 };
 use maud::{Markup, html};
 use std::collections::BTreeSet;
@@ -37,7 +39,7 @@ pub(super) struct PageRow<'a> {
     /// Further measurements of an event.
     measured: Vec<String>,
     /// How long clients could not write, as a text.
-    down: Option<String>,
+    downtime: Option<String>,
     /// `None` for an event.
     pub(super) guarantee: Option<&'a Guarantee<'a>>,
     pub(super) scenarios: Vec<&'a ScenarioResult>,
@@ -92,7 +94,7 @@ fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) 
     let mut rows = Vec::new();
     for (row, (event, result)) in table.into_iter().zip(&redis.results) {
         let mut scenarios = Vec::new();
-        for (scenario, tested) in run.verdict.rows() {
+        for (scenario, tested) in run.verdict.event_and_worker_results() {
             let is_of_redis = scenario.system == redis.system
                 && tested.redis == redis.redis
                 && tested.container == redis.container;
@@ -112,7 +114,7 @@ fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) 
             text: capitalize(&unstressed(&row.words)),
             qualifiers: Vec::new(),
             measured: row.details.iter().map(|line| unstressed(line)).collect(),
-            down: row.down,
+            downtime: row.down,
             guarantee: None,
             scenarios,
             findings: row.findings,
@@ -139,7 +141,7 @@ impl<'a> PageRow<'a> {
         let is_refuted = scenarios
             .iter()
             .flat_map(|scenario| &scenario.notes)
-            .any(|note| note.starts_with(REFUTED));
+            .any(|note| note.starts_with(REFUTED_PREFIX));
         if is_refuted {
             qualifiers.push("not quite as the document says".into());
         }
@@ -157,7 +159,7 @@ impl<'a> PageRow<'a> {
             text: guarantee.promise.to_owned(),
             qualifiers,
             measured: Vec::new(),
-            down,
+            downtime: down,
             guarantee: Some(guarantee),
             scenarios,
             findings: Vec::new(),
@@ -176,7 +178,7 @@ impl<'a> PageRow<'a> {
 
 /// The rows below their filter.
 pub(super) fn section(page: &Page<'_>) -> Markup {
-    let (guarantees, events) = page.sizes();
+    let (guarantees, events) = page.guarantee_and_event_counts();
     let title = match (guarantees, events) {
         (0, 0) => return html! {},
         (_, 0) => "Guarantees",
@@ -202,14 +204,14 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
                     }
                 }
             }
-            @if let Some(events) = survival::not_run(page.run) { p.quiet { (prose(&events)) } }
+            @if let Some(events) = survival::not_run_line(page.run) { p.quiet { (prose(&events)) } }
         }
     }
 }
 
 /// Renders the filter bar, which is hidden until the script shows it.
 fn filter(page: &Page<'_>) -> Markup {
-    let mut marks: Vec<OutcomeMark> = page.counts().into_keys().collect();
+    let mut marks: Vec<OutcomeMark> = page.counts_by_mark().into_keys().collect();
     marks.dedup_by_key(|mark| mark.class());
     html! {
         div.filter role="search" hidden {
@@ -237,7 +239,7 @@ fn details(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Mark
         .max_by_key(|scenario| scenario::outage(scenario))
         .and_then(|scenario| scenario.history.as_deref());
     let problems: Vec<_> = page.cards.iter().filter(|card| card.concerns(row)).collect();
-    let notes = notes(row.scenarios.iter().copied(), &page.common, usize::MAX);
+    let notes = notes(row.scenarios.iter().copied(), &page.common_notes, usize::MAX);
     let is_open = has_room_to_unfold && row.guarantee.is_some() && history.is_some();
 
     html! {
@@ -255,7 +257,7 @@ fn details(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Mark
                     }
                 }
                 " " span.outage {
-                    @if let Some(down) = &row.down {
+                    @if let Some(down) = &row.downtime {
                         (down)
                         @if let Some(history) = history {
                             (svg::sparkline(&Picture::from_history(history)))

@@ -36,12 +36,12 @@ pub(super) fn draw(picture: &Picture) -> Markup {
     canvas.y += GAP;
     let top = canvas.y;
     for histogram in &picture.histograms {
-        canvas.fate(histogram);
+        canvas.draw_histogram(histogram);
     }
     for measure in &picture.measures {
-        canvas.measure(measure);
+        canvas.draw_bracket(measure);
     }
-    canvas.servers(&picture.servers, picture.two_masters.as_ref());
+    canvas.draw_servers(&picture.servers, picture.two_masters.as_ref());
 
     let bottom = canvas.y;
     let height = bottom + 6 + LINE_HEIGHT;
@@ -130,7 +130,7 @@ pub(super) fn patterns() -> Markup {
 }
 
 impl Canvas {
-    fn text(&mut self, label: &ChartLabel, class: &str) {
+    fn draw_label(&mut self, label: &ChartLabel, class: &str) {
         let (anchor, offset) =
             if label.is_right_aligned { ("end", -LABEL_GAP) } else { ("start", LABEL_GAP) };
         // A label at the left edge has no line beside it, so it needs no gap.
@@ -144,12 +144,15 @@ impl Canvas {
         self.y += LINE_HEIGHT;
     }
 
-    fn name(&mut self, text: &str) {
-        self.text(&ChartLabel { at: 0.0, is_right_aligned: false, text: text.to_owned() }, "name");
+    fn draw_caption(&mut self, text: &str) {
+        self.draw_label(
+            &ChartLabel { at: 0.0, is_right_aligned: false, text: text.to_owned() },
+            "name",
+        );
     }
 
-    fn fate(&mut self, histogram: &WriteHistogram) {
-        self.name(&histogram.text);
+    fn draw_histogram(&mut self, histogram: &WriteHistogram) {
+        self.draw_caption(&histogram.text);
         let height = if histogram.name == "acknowledged" { 40 } else { 14 };
         let top = self.y;
         let bottom = top + height;
@@ -173,11 +176,11 @@ impl Canvas {
         self.y = bottom + GAP;
     }
 
-    fn measure(&mut self, measure: &MeasuredSpan) {
-        self.text(&measure.label, measure.name);
+    fn draw_bracket(&mut self, measure: &MeasuredSpan) {
+        self.draw_label(&measure.label, measure.name);
 
-        let from = percent(measure.part.from);
-        let until = percent(measure.part.until);
+        let from = percent(measure.range.from);
+        let until = percent(measure.range.until);
         let top = self.y;
         let middle = top + 4;
         let bottom = top + 8;
@@ -185,7 +188,7 @@ impl Canvas {
             g class=(measure.name) {
                 line x1=(from) x2=(until) y1=(middle) y2=(middle) {}
                 line x1=(from) x2=(from) y1=(top) y2=(bottom) {}
-                @if measure.open {
+                @if measure.is_open_ended {
                     svg x=(until) y=(middle) width="1" height="1" overflow="visible" {
                         path.head d="M-7 -5L0 0L-7 5" {}
                     }
@@ -197,14 +200,14 @@ impl Canvas {
         self.y = bottom + GAP;
     }
 
-    fn servers(&mut self, servers: &[Lane], two_masters: Option<&MeasuredSpan>) {
+    fn draw_servers(&mut self, servers: &[Lane], two_masters: Option<&MeasuredSpan>) {
         if let Some(two_masters) = two_masters {
-            self.text(&two_masters.label, "two");
+            self.draw_label(&two_masters.label, "two");
         }
         let top = self.y;
         let mut strips = Vec::new();
         for server in servers {
-            self.name(&server.name);
+            self.draw_caption(&server.name);
             let y = self.y;
             strips
                 .push(html! { @for (state, part) in &server.states { (strip(*state, *part, y)) } });
@@ -212,7 +215,7 @@ impl Canvas {
         }
         if let Some(two_masters) = two_masters {
             self.shapes.push(html! {
-                rect.both x=(percent(two_masters.part.from)) width=(width_percent(two_masters.part))
+                rect.both x=(percent(two_masters.range.from)) width=(width_percent(two_masters.range))
                     y=(top) height=(self.y - top) {}
             });
         }

@@ -15,16 +15,16 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Give the default user all permissions and keep it disabled: `user default off ~* &* \
           +@all`.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that a restart lost, if the new process logs that an ACL denied their replay.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    context.restarted_shard()?;
+    context.shard_with_loss_at_restart()?;
     let denial_line = context.new_log()?.find(Logged::ReplayDenied)?;
 
-    let default_user_line = context.facts.mention(context.server(), &["user default"]);
-    let place = default_user_line.or_else(|| context.setting("aclfile"));
+    let default_user_line = context.facts.line_mentioning(context.server(), &["user default"]);
+    let place = default_user_line.or_else(|| context.place_of_setting("aclfile"));
     let mut explanation = context.explain(
         "the default user may not run the transactions in the append-only file, so Redis skipped \
          them",

@@ -11,13 +11,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Before the rollout, run `CONFIG SET save '3600 1'` on every Redis, so that it saves a \
           snapshot when it stops.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that were lost when a test run rolled out the change, if it turns `appendonly`
 /// off and the old Redis saved no snapshot at shutdown.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let (old, new) = context.upgraded_shard()?;
+    let (old, new) = context.shard_with_loss_at_upgrade()?;
     let is_turned_off = old.persistence.append_only && !new.persistence.append_only;
     if !is_turned_off {
         return None;
@@ -30,7 +30,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let why = "the change turns off appendonly, so Redis ignores the append-only file, and the \
                old Redis saved no snapshot";
     let server = context.new_server();
-    let setting_place = context.facts.setting_or_mention(server, "appendonly");
-    let place = setting_place.or_else(|| context.facts.field(server, "args"));
+    let setting_place = context.facts.place_of_setting_or_mention(server, "appendonly");
+    let place = setting_place.or_else(|| context.facts.place_of_field(server, "args"));
     Some(context.explain(why).at(place))
 }

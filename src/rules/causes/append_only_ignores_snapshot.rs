@@ -18,14 +18,14 @@ pub(super) const RULE: CauseRule = CauseRule {
           persistence` shows 0 for `aof_rewrite_in_progress` and `aof_rewrite_scheduled`.",
     confirm,
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "pod: {initContainers: [{name: restore, image: busybox, command: [cp, /backup/latest.rdb, \
          /data/dump.rdb], volumeMounts: [{name: data, mountPath: /data}]}]}",
         "pod: {initContainers: [{name: restore, image: busybox, command: [cp, /backup/latest.rdb, \
          /data/dump.rdb], volumeMounts: [{name: data, mountPath: /data}]}]}\nredis.conf: \
          appendonly no",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that a test run lost, either when it restored a backup or when it rolled out a
@@ -33,12 +33,12 @@ pub(super) const RULE: CauseRule = CauseRule {
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let is_restore = context.observation.event?.spec().needs == EventNeeds::Restore;
     if is_restore {
-        let shard = context.shard()?;
+        let shard = context.shard_with_lost_writes()?;
         let snapshot_name = shard.config.get("dbfilename").map_or("dump.rdb", String::as_str);
         return explain_ignored_backup(context.facts, shard.persistence.append_only, snapshot_name);
     }
 
-    let (old, new) = context.upgraded_shard()?;
+    let (old, new) = context.shard_with_loss_at_upgrade()?;
     let is_turned_on = !old.persistence.append_only && new.persistence.append_only;
     if !is_turned_on {
         return None;
@@ -50,16 +50,16 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
     let why = "Redis started empty: the change turns on appendonly, so it ignores the snapshot \
                unless `CONFIG SET appendonly yes` has run before";
-    let place = context.facts.setting_or_mention(context.new_server(), "appendonly");
+    let place = context.facts.place_of_setting_or_mention(context.new_server(), "appendonly");
     Some(context.explain(why).at(place).quote(log.find(Logged::AppendOnlyCreated)))
 }
 
 /// Predicts from the manifests alone that Redis ignores the backup that they restore.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (append_only, _saves_snapshots) = facts.persistence()?;
-    let snapshot_name = facts.known_setting("dbfilename", "dump.rdb")?;
+    let snapshot_name = facts.known_setting_or("dbfilename", "dump.rdb")?;
     let ignored_backup = explain_ignored_backup(facts, append_only, snapshot_name)?;
-    Some(ignored_backup.fails(facts.start_source()))
+    Some(ignored_backup.mark_as_failure(facts.settings_source()))
 }
 
 /// Explains why a Redis with these settings does not load the snapshot that the manifests restore.
@@ -70,7 +70,7 @@ fn explain_ignored_backup(
     snapshot_name: &str,
 ) -> Option<Explanation> {
     let restore = facts.usage.restore.as_ref()?;
-    if restore.converts {
+    if restore.converts_snapshot {
         return None;
     }
 
@@ -87,7 +87,10 @@ fn explain_ignored_backup(
         return None;
     };
 
-    let why = format!("Redis ignores the {} that {} restores: {reason}", restore.file, restore.by);
+    let why = format!(
+        "Redis ignores the {} that {} restores: {reason}",
+        restore.file, restore.container_title
+    );
     let evidence = vec![format!("the restore is at {}", restore.place)];
-    Some(Explanation { evidence, ..facts.warn_at_setting(setting, why).fix(fix) })
+    Some(Explanation { evidence, ..facts.blame_setting(setting, why).fix(fix) })
 }

@@ -20,7 +20,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `appendfsync always` if no write may be lost. Each write then waits for the disk.",
     confirm,
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
@@ -35,7 +35,7 @@ pub(super) fn explain_unsynced_writes(
     policy: &str,
     why: &str,
 ) -> Option<Explanation> {
-    let shard = context.shard()?;
+    let shard = context.shard_with_lost_writes()?;
     let lost_only_new_writes = matches!(context.symptom.kind, SymptomKind::LostInFlight { .. });
     if !shard.persistence.append_only || !lost_only_new_writes {
         return None;
@@ -48,11 +48,12 @@ pub(super) fn explain_unsynced_writes(
         return None;
     }
 
-    let place = context.setting("appendfsync").or_else(|| context.setting("appendonly"));
+    let place =
+        context.place_of_setting("appendfsync").or_else(|| context.place_of_setting("appendonly"));
     let evidence = vec![format!("{dropped_bytes} bytes were not synced")];
     Some(Explanation { evidence, ..context.explain(why).at(place) })
 }
 
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    facts.configure("appendfsync", "always")
+    facts.set_redis_setting("appendfsync", "always")
 }

@@ -19,9 +19,9 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `appendfsync everysec`, or `always` if no write may be lost.",
     predict,
     confirm,
-    example: Some(["redis.conf: appendfsync no", "redis.conf: appendfsync everysec"]),
+    bad_and_good_example: Some(["redis.conf: appendfsync no", "redis.conf: appendfsync everysec"]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that a power cut lost in a test run.
@@ -40,7 +40,7 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     match config.value("appendfsync") {
         Some("no") => {
             let why = "a power cut may lose 30 s of writes: appendfsync is no";
-            vec![facts.warn_at_setting("appendfsync", why).for_event(Event::PowerCut)]
+            vec![facts.blame_setting("appendfsync", why).for_event(Event::PowerCut)]
         }
         Some("always") if config.is_on("no-appendfsync-on-rewrite", /* default */ false) => {
             // This names no event that would test it, because no test run cuts the power during a
@@ -48,7 +48,7 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
             let why = "a power cut during a save may lose writes in spite of appendfsync always: \
                        no-appendfsync-on-rewrite is on";
             let fix = "Set `no-appendfsync-on-rewrite no`.";
-            vec![facts.warn_at_setting("no-appendfsync-on-rewrite", why).fix(fix)]
+            vec![facts.blame_setting("no-appendfsync-on-rewrite", why).fix(fix)]
         }
         _ => Vec::new(),
     }
@@ -57,7 +57,7 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
 /// Changes the settings so that Redis syncs every write, also during a save.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     match facts.redis.server.config.value("appendfsync") {
-        Some("always") => facts.configure("no-appendfsync-on-rewrite", "no"),
-        _ => facts.configure("appendfsync", "always"),
+        Some("always") => facts.set_redis_setting("no-appendfsync-on-rewrite", "no"),
+        _ => facts.set_redis_setting("appendfsync", "always"),
     }
 }

@@ -19,13 +19,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `bind 0.0.0.0`, and `requirepass` if Redis has no password.",
     confirm,
     check,
-    example: Some(["redis.conf: bind 127.0.0.1 -::1", "redis.conf: bind 0.0.0.0"]),
-    ..CauseRule::UNKNOWN
+    bad_and_good_example: Some(["redis.conf: bind 127.0.0.1 -::1", "redis.conf: bind 0.0.0.0"]),
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a server that does not answer in a test run, if it is bound to loopback.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let member = context.member()?;
+    let member = context.affected_member()?;
     let is_unreachable = context.is_down() && matches!(member.state, MemberState::Silent(_));
     if !is_unreachable {
         return None;
@@ -39,7 +39,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // The server may work for its real clients, so the finding says that it may be due to the test.
     let text = "its own clients may reach it there, but the test client has another address";
     let assumption = Assumption::hindering(AssumptionKind::Invented, "the test client", text);
-    Some(explanation.rests_on(FactSource::assumed(assumption, "Test a copy with `bind 0.0.0.0`.")))
+    Some(
+        explanation
+            .with_fact_source(FactSource::assumed(assumption, "Test a copy with `bind 0.0.0.0`.")),
+    )
 }
 
 /// Predicts from the manifests alone that no client reaches Redis.
@@ -49,7 +52,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if has_local_clients(facts, server) {
         return None;
     }
-    Some(explanation.fails(facts.start_source()))
+    Some(explanation.mark_as_failure(facts.settings_source()))
 }
 
 /// Explains the server's `bind` setting. Returns `None` unless it lists only loopback addresses.
@@ -83,7 +86,7 @@ fn has_local_clients(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     if workload.containers().any(|container| may_be_client_sidecar(&container, server)) {
         return true;
     }
-    if workload.object.shares_loopback() || facts.field(server, "hostNetwork").is_some() {
+    if workload.object.shares_loopback() || facts.place_of_field(server, "hostNetwork").is_some() {
         return true;
     }
 

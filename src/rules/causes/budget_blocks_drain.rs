@@ -12,26 +12,26 @@ pub(super) const RULE: CauseRule = CauseRule {
                   pod after their timeout.",
     fix: "Set `maxUnavailable: 1`.",
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nbudget: {minAvailable: 3}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nbudget: {minAvailable: 2}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Reports the first budget that selects the pods of Redis and lets none of them be evicted.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    let mut budgets = facts.redis.budgets.iter().filter_map(|key| facts.set.get(key));
+    let mut budgets = facts.redis.budgets.iter().filter_map(|key| facts.objects.get(key));
     let budget = budgets.find(|budget| allows_no_eviction(facts, budget))?;
 
     let why = "a drain would never finish: the budget allows no eviction";
-    Some(facts.warn(why).about(budget, "/spec"))
+    Some(facts.blame_redis(why).blame_object(budget, "/spec"))
 }
 
 /// Whether the budget needs every pod that it selects. `false` if their number is not known.
 fn allows_no_eviction<'a>(facts: &ManifestFacts<'a>, budget: &'a Object) -> bool {
     let spec = &budget.json["spec"];
-    let candidates = facts.set.selectable_workloads(budget);
+    let candidates = facts.objects.selectable_workloads(budget);
     let selected_workloads = candidates
         .iter()
         .filter(|workload| selector::matches(&spec["selector"], workload.labels()));

@@ -14,9 +14,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Save the config file as UTF-8 without a byte-order mark.",
     confirm,
     check,
-    example: Some(["redis.conf: \"\\ufeffmaxmemory 1gb\"", "redis.conf: maxmemory 1gb"]),
+    bad_and_good_example: Some([
+        "redis.conf: \"\\ufeffmaxmemory 1gb\"",
+        "redis.conf: maxmemory 1gb",
+    ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const BYTE_ORDER_MARK: &str = "\u{feff}";
@@ -36,7 +39,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let marked_name =
         facts.redis.server.config.names().find(|name| name.starts_with(BYTE_ORDER_MARK))?;
     let why = "Redis would refuse to start: its config file begins with a byte-order mark";
-    Some(facts.warn_at_setting(marked_name, why).fails(facts.start_source()))
+    Some(facts.blame_setting(marked_name, why).mark_as_failure(facts.settings_source()))
 }
 
 /// Removes the mark.

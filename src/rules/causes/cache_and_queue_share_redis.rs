@@ -11,13 +11,13 @@ pub(super) const RULE: CauseRule = CauseRule {
                   filled it, it evicts jobs and locks too.",
     fix: "Give the queue a Redis of its own, with `maxmemory-policy noeviction`.",
     predict,
-    example: Some([
+    bad_and_good_example: Some([
         "application: {CACHE_URL: 'redis://redis/0', CELERY_BROKER_URL: \
          'redis://redis/1'}\nredis.conf: |\n  maxmemory 1gb\n  maxmemory-policy allkeys-lru",
         "application: {CACHE_URL: 'redis://redis/0', CELERY_BROKER_URL: \
          'amqp://rabbit'}\nredis.conf: |\n  maxmemory 1gb\n  maxmemory-policy allkeys-lru",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Predicts the eviction of jobs from the manifests alone: from the settings of Redis, and from how
@@ -31,8 +31,8 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let why = format!(
         "a cache that fills this Redis would evict the jobs of its queue: the policy is {policy}"
     );
-    let mut explanation = facts.warn_at_setting("maxmemory-policy", why);
-    if let Some(cache_evidence) = &facts.usage.cache {
+    let mut explanation = facts.blame_setting("maxmemory-policy", why);
+    if let Some(cache_evidence) = &facts.usage.cache_evidence {
         explanation.evidence.push(format!("Redis is used as {cache_evidence}"));
     }
     vec![explanation]

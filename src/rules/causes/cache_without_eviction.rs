@@ -18,26 +18,26 @@ pub(super) const RULE: CauseRule = CauseRule {
                   drop old keys instead.",
     fix: "Set `maxmemory-policy allkeys-lru`.",
     predict,
-    example: Some([
+    bad_and_good_example: Some([
         "application: {CACHE_URL: 'redis://redis'}\nredis.conf: maxmemory 1gb",
         "application: {CACHE_URL: 'redis://redis'}\nredis.conf: |\n  maxmemory 1gb\n  \
          maxmemory-policy allkeys-lru",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Predicts this from the manifests alone, for a cache that has a `maxmemory`.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let refuses_writes_when_full = facts.redis.maxmemory().flatten().is_some()
-        && facts.known_setting("maxmemory-policy", "noeviction") == Some("noeviction");
+        && facts.known_setting_or("maxmemory-policy", "noeviction") == Some("noeviction");
     if !refuses_writes_when_full || facts.usage.kind() != Some(Use::Cache) {
         return Vec::new();
     }
 
     let why = "a full cache would refuse writes: its maxmemory-policy is noeviction";
-    let policy_line = ManifestFacts::setting(&facts.redis.server, "maxmemory-policy");
-    vec![facts.warn_at_setting("maxmemory", why).at(policy_line)]
+    let policy_line = ManifestFacts::place_of_setting(&facts.redis.server, "maxmemory-policy");
+    vec![facts.blame_setting("maxmemory", why).at(policy_line)]
 }
 
 /// Turns on eviction, unless that might delete data that a client needs.
@@ -48,5 +48,5 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if facts.usage.needs_data() || is_cache_only_by_name {
         return None;
     }
-    facts.configure("maxmemory-policy", "allkeys-lru")
+    facts.set_redis_setting("maxmemory-policy", "allkeys-lru")
 }

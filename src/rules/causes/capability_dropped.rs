@@ -2,7 +2,8 @@
 
 use crate::{
     manifest::{
-        Container, FactSource, ImageFamily, ImageRef, compose::has_owner_of_image, json::text,
+        Container, FactSource, ImageFamily, ImageRef, compose::data_directory_has_image_owner,
+        json::text,
     },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{Event, wordings::Logged},
@@ -18,13 +19,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Add the capabilities `CHOWN`, `DAC_OVERRIDE`, `SETGID` and `SETUID`.",
     confirm,
     check,
-    doubts: Event::ALL,
-    example: Some([
+    doubtful_events: Event::ALL,
+    bad_and_good_example: Some([
         "container: {securityContext: {capabilities: {drop: [ALL]}}}",
         "container: {securityContext: {capabilities: {drop: [ALL], add: [CHOWN, DAC_OVERRIDE, \
          SETGID, SETUID]}}}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const CAPABILITIES_FIELD: &str = "securityContext/capabilities";
@@ -43,7 +44,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let line = context.logs().flat_map(|log| &log.lines).rfind(|line| is_permission_error(line))?;
-    Some(context.explain(problem.why).at(context.field(CAPABILITIES_FIELD)).quote(line.as_str()))
+    Some(
+        context
+            .explain(problem.why)
+            .at(context.place_of_field(CAPABILITIES_FIELD))
+            .quote(line.as_str()),
+    )
 }
 
 fn is_permission_error(line: &str) -> bool {
@@ -54,7 +60,7 @@ fn is_permission_error(line: &str) -> bool {
 /// exits at its first start.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let problem = find_problem(facts)?;
-    let explanation = facts.warn_at_field(CAPABILITIES_FIELD, problem.why);
+    let explanation = facts.blame_field(CAPABILITIES_FIELD, problem.why);
     if !problem.exits_at_first_start {
         return Some(explanation);
     }
@@ -71,7 +77,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     } else {
         FactSource::inferred("the cluster assigns no user to the pod")
     };
-    Some(explanation.fails(certainty))
+    Some(explanation.mark_as_failure(certainty))
 }
 
 /// Returns the problem that the container's capabilities cause in an official image, if any.
@@ -96,7 +102,9 @@ fn find_problem(facts: &ManifestFacts<'_>) -> Option<CapabilityProblem> {
 
     // The other problems arise when the data directory belongs to the image's user. Without
     // `DAC_OVERRIDE`, root must obey the permissions of that directory.
-    if container.has_capability("DAC_OVERRIDE") || !has_owner_of_image(facts.object()?) {
+    if container.has_capability("DAC_OVERRIDE")
+        || !data_directory_has_image_owner(facts.redis_workload()?)
+    {
         return None;
     }
     let (append_only, saves_snapshots) = facts.persistence()?;

@@ -17,9 +17,9 @@ pub(super) const RULE: CauseRule = CauseRule {
           `--cascade=orphan`, and apply it again.",
     predict,
     confirm,
-    example: Some(["redis.conf: maxmemory 2gb", "redis.conf: maxmemory 256mb"]),
+    bad_and_good_example: Some(["redis.conf: maxmemory 2gb", "redis.conf: maxmemory 256mb"]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const GIBIBYTE: u64 = 1 << 30;
@@ -27,7 +27,7 @@ const GIBIBYTE: u64 = 1 << 30;
 /// Explains a test run whose measurements show that the claim is too small.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let measurements = context.capacity_at_limit(CapacityLimit::Claim)?;
-    let (claim_bytes, place) = context.redis()?.claim_size(context.facts.set)?;
+    let (claim_bytes, place) = context.redis()?.claim_size(context.facts.objects)?;
     let log_line = context.observation.logged(Logged::NoSpace);
 
     let maxmemory_note = match measurements.maxmemory_bytes {
@@ -48,7 +48,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let redis = facts.redis;
     let Some(maxmemory) = redis.maxmemory().flatten() else { return Vec::new() };
-    let Some((claim_bytes, place)) = redis.claim_size(facts.set) else { return Vec::new() };
+    let Some((claim_bytes, place)) = redis.claim_size(facts.objects) else { return Vec::new() };
 
     let config = &redis.server.config;
     let writes_files =
@@ -67,9 +67,9 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
 
 /// Makes the claim three times as large as the largest data set.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (claim_bytes, place) = facts.redis.claim_size(facts.set)?;
+    let (claim_bytes, place) = facts.redis.claim_size(facts.objects)?;
     let maxmemory = facts.redis.maxmemory().flatten();
-    let data_bytes = maxmemory.or(facts.redis.memory_limit(facts.set)).unwrap_or(claim_bytes);
+    let data_bytes = maxmemory.or(facts.redis.memory_limit(facts.objects)).unwrap_or(claim_bytes);
 
     let gibibytes = data_bytes.saturating_mul(3).div_ceil(GIBIBYTE);
     let value = format!("{gibibytes}Gi").into();

@@ -11,5 +11,5 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "A client gets another address or database, or its Service leads to another \
                   Redis. Its keys and queued jobs stay in the old one.",
     fix: "Copy the data first, or let the workers empty the old queue.",
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };

@@ -14,7 +14,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     fix: "Check the Service's selector and `targetPort`, the announced addresses and the network \
           policies.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains the failed writes of a test run. Blames the route's Service, if the manifests have it.
@@ -25,7 +25,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let explanation = context.explain(why).quote(problem.text.as_str());
 
     match route.service().and_then(|name| context.facts.service(name)) {
-        Some(service) => Some(explanation.about(service, "/spec")),
+        Some(service) => Some(explanation.blame_object(service, "/spec")),
         None => Some(explanation),
     }
 }

@@ -20,13 +20,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Write `redis-cli --cluster create` and all its arguments on one line.",
     confirm,
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: cluster-enabled yes\njob: |\n  redis-cli --cluster create\n  \
          redis-0.redis:6379 redis-1.redis:6379 redis-2.redis:6379",
         "redis.conf: cluster-enabled yes\njob: |\n  redis-cli --cluster create \\\n  \
          redis-0.redis:6379 redis-1.redis:6379 redis-2.redis:6379",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// `redis-cli --cluster create` refuses fewer nodes.
@@ -63,7 +63,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         "{} would fail: a line break ends `redis-cli --cluster create` before its addresses",
         setup_name(&setup)
     );
-    Some(point_at_setup(facts.warn(why), &setup).fails(FactSource::Written))
+    Some(point_at_setup(facts.blame_redis(why), &setup).mark_as_failure(FactSource::Written))
 }
 
 /// Whether the workload has a Redis image, and a `--cluster create` that a line break cuts short.
@@ -71,7 +71,7 @@ fn has_cut_command(facts: &ManifestFacts<'_>, setup: &Workload<'_>) -> bool {
     if setup.containers().all(|container| container.image().family().is_none()) {
         return false;
     }
-    facts.set.commands(setup).windows(2).any(|pair| is_cut_between(&pair[0], &pair[1]))
+    facts.objects.commands(setup).windows(2).any(|pair| is_cut_between(&pair[0], &pair[1]))
 }
 
 /// Whether `command` creates a cluster from too few nodes, and `next` begins with an address.

@@ -17,11 +17,11 @@ pub(super) const RULE: CauseRule = CauseRule {
           Copy the current file there first.",
     confirm,
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: cluster-enabled yes\nvolume: {emptyDir: {}, persistentVolumeClaim: null}",
         "redis.conf: cluster-enabled yes",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a cluster that did not form again in a test run, if a node came back with an id that no
@@ -42,9 +42,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         new_node.pod
     );
     let explanation = Explanation::new(server, why)
-        .at(ManifestFacts::setting(server, "cluster-config-file"))
+        .at(ManifestFacts::place_of_setting(server, "cluster-config-file"))
         .quote(context.cluster_down_error());
-    Some(explanation.with_roles(view).endangers_data())
+    Some(explanation.with_member_states(view).fix_endangers_data())
 }
 
 /// Whether any Redis in the view lists this node id in `CLUSTER NODES`.
@@ -54,15 +54,15 @@ fn knows_node(view: &HealthView, node_id: &str) -> bool {
 
 /// Predicts from the manifests alone that `nodes.conf` is lost with the pod.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    let is_cluster = facts.known_setting("cluster-enabled", "no")? == "yes";
+    let is_cluster = facts.known_setting_or("cluster-enabled", "no")? == "yes";
     if !is_cluster || facts.redis.data.volume.outlives_the_pod() {
         return None;
     }
     // An absolute path may lead out of the data directory, to another volume.
-    if facts.known_setting("cluster-config-file", "")?.starts_with('/') {
+    if facts.known_setting_or("cluster-config-file", "")?.starts_with('/') {
         return None;
     }
 
     let why = "a replaced pod would not rejoin the cluster: nodes.conf goes with the pod";
-    Some(facts.warn(why).at(facts.redis.data.place.clone()))
+    Some(facts.blame_redis(why).at(facts.redis.data.place.clone()))
 }

@@ -21,7 +21,7 @@ pub(super) const RULE: CauseRule = CauseRule {
           answers.",
     confirm,
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a cluster that the test run had to form, or a node that is not part of the cluster.
@@ -59,14 +59,14 @@ pub(super) fn explain_formed_by_run(context: &SymptomContext<'_>) -> Option<Expl
     );
     let Some((job_name, log)) = &context.observation.failed_job else {
         let why = format!("Nothing that ran here forms the cluster, so {outcome}");
-        return Some(context.explain(why).at(context.setting("cluster-enabled")));
+        return Some(context.explain(why).at(context.place_of_setting("cluster-enabled")));
     };
 
     // The set-up may also run in the pods of the servers, so all other workloads are searched next.
     let setup = setup_candidates(context.facts)
-        .chain(context.facts.set.manifests.workloads())
+        .chain(context.facts.objects.manifests.workloads())
         .find(|setup| setup.object.name() == job_name)?;
-    let commands = context.facts.set.commands(&setup);
+    let commands = context.facts.objects.commands(&setup);
 
     let exit_note = match context.observation.failed_job_exit {
         Some(code) => format!(" exited with code {code} and"),
@@ -76,7 +76,7 @@ pub(super) fn explain_formed_by_run(context: &SymptomContext<'_>) -> Option<Expl
     let last_line = log.lines.last().map(String::as_str);
     let explanation = point_at_setup(context.explain(why), &setup)
         .quote(log.last_error().or(last_line))
-        .rests_on(source_of_failure(&setup, &commands, log));
+        .with_fact_source(source_of_failure(&setup, &commands, log));
 
     // Show no fix: the rule's usual one asks for a set-up, and these manifests have one already.
     Some(explanation.fix(""))
@@ -87,7 +87,7 @@ pub(super) fn setup_candidates<'a>(
     facts: &ManifestFacts<'a>,
 ) -> impl Iterator<Item = Workload<'a>> + use<'a> {
     let roles = facts.roles;
-    facts.set.manifests.workloads().filter(move |workload| {
+    facts.objects.manifests.workloads().filter(move |workload| {
         roles.servers().all(|server| server.id.workload != workload.object.key())
     })
 }
@@ -96,7 +96,7 @@ pub(super) fn setup_candidates<'a>(
 pub(super) fn setup_name(setup: &Workload<'_>) -> String {
     let object = setup.object;
     if object.is_of_compose() {
-        format!("the {}", object.subject())
+        format!("the {}", object.report_name())
     } else {
         format!("{} {}", object.kind(), object.name())
     }
@@ -107,7 +107,7 @@ pub(super) fn point_at_setup(explanation: Explanation, setup: &Workload<'_>) -> 
     let container_pointer = format!("{}/containers/0", setup.pod_spec());
     let has_command = setup.object.at(&format!("{container_pointer}/command")).is_some();
     let field = if has_command { "command" } else { "args" };
-    explanation.about(setup.object, &format!("{container_pointer}/{field}"))
+    explanation.blame_object(setup.object, &format!("{container_pointer}/{field}"))
 }
 
 /// Returns how certain it is that the set-up also fails outside the test run. A Compose service may
@@ -158,8 +158,11 @@ fn unreachable_host(log: &ContainerLog) -> Option<&str> {
 /// Makes the script of a Job wait for the last node of its `--cluster create`. A StatefulSet starts
 /// that node last.
 fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    let job =
-        facts.set.manifests.of_kind("Job").find(|job| job.key().to_string() == finding.subject)?;
+    let job = facts
+        .objects
+        .manifests
+        .of_kind("Job")
+        .find(|job| job.key().to_string() == finding.subject)?;
     let (pointer, script) = find_create_script(&Workload::of(job)?)?;
     if !script.contains('\n') {
         return None;

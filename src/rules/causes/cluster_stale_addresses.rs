@@ -20,7 +20,7 @@ pub(super) const RULE: CauseRule = CauseRule {
           stable address for each pod.",
     confirm,
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a cluster that did not form again after the event, if a node still lists the old
@@ -35,8 +35,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
                the old ones";
     let evidence =
         vec![format!("{} looks for node {} at {} ({})", member.pod, peer.id, peer.ip, peer.flags)];
-    let place =
-        context.setting("cluster-config-file").or_else(|| context.setting("cluster-enabled"));
+    let place = context
+        .place_of_setting("cluster-config-file")
+        .or_else(|| context.place_of_setting("cluster-enabled"));
     let explanation = Explanation { evidence, ..context.explain(why) };
     Some(explanation.at(place).quote(context.cluster_down_error()))
 }
@@ -105,7 +106,7 @@ fn login_line(facts: &ManifestFacts<'_>) -> Option<String> {
         return None;
     }
 
-    let variables = facts.set.environment(&facts.container(&facts.redis.server)?);
+    let variables = facts.objects.environment(&facts.container(&facts.redis.server)?);
     let variable = variables
         .iter()
         .find(|variable| variable.value == password.value && variable.source == password.source)?;

@@ -13,12 +13,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Move the comment to a line of its own.",
     confirm,
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: 'save 900 1 # every 15 minutes'",
         "redis.conf: |\n  # every 15 minutes\n  save 900 1",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a crash in a test run, if the line that Redis refused is one with a comment.
@@ -33,7 +33,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (_, place) = lines_with_comment(facts).into_iter().next()?;
     let why = "Redis would refuse to start: it reads a comment behind a setting as further values";
-    Some(facts.warn(why).at(place).fails(facts.start_source()))
+    Some(facts.blame_redis(why).at(place).mark_as_failure(facts.settings_source()))
 }
 
 /// Moves each comment to a line of its own, above its setting.
@@ -64,7 +64,7 @@ fn lines_with_comment(facts: &ManifestFacts<'_>) -> Vec<(String, Place)> {
         return Vec::new();
     }
 
-    let mut lines = facts.lines(server);
+    let mut lines = facts.command_and_file_lines(server);
     lines.retain(|(line, place)| {
         line.contains(" #")
             && commented_places.iter().any(|commented| is_same_line(commented, place))

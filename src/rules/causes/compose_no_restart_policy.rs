@@ -16,14 +16,14 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `restart: unless-stopped`.",
     predict,
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Predicts this from the Compose file alone. It is only a hint unless the data must be kept, the
 /// user has stated what Redis is used for, or the project is meant to keep running.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
-    let service = facts.set.get(&server.id.workload);
+    let service = facts.objects.get(&server.id.workload);
     let Some(place) = service.and_then(Object::missing_restart_policy) else { return Vec::new() };
 
     let keeps_data = facts.usage.needs_data()
@@ -31,17 +31,23 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
         && server.config.is_on("appendonly", /* default */ false);
     let outage_matters = keeps_data
         || facts.usage.is_stated()
-        || facts.object().is_some_and(Object::runs_unattended);
+        || facts.redis_workload().is_some_and(Object::runs_unattended);
 
     let why = "Redis would stay down after a reboot of the host: the service has no restart \
                policy that starts it again";
-    vec![facts.warn(why).at(place).for_event(Event::NodeRebooted).hint_if(!outage_matters)]
+    vec![
+        facts
+            .blame_redis(why)
+            .at(place)
+            .for_event(Event::NodeRebooted)
+            .only_hint_if(!outage_matters),
+    ]
 }
 
 /// Adds the key `restart` to the service. If that edit does not fit, changes the existing value.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     const POLICY: &str = "unless-stopped";
-    let service = facts.object()?;
+    let service = facts.redis_workload()?;
 
     // A key of the service itself also overrides one that it takes from a YAML anchor.
     let add_key = Edit::Set {

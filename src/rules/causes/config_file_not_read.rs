@@ -27,13 +27,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     inspect,
     check,
-    explain_end,
-    example: Some([
+    explain_loose_end,
+    bad_and_good_example: Some([
         "container: {args: [redis-server]}",
         "container: {args: [redis-server, /conf/redis.conf]}",
     ]),
-    sketch: Some(sketch),
-    ..CauseRule::UNKNOWN
+    trial_repair: Some(trial_repair),
+    ..CauseRule::FALLBACK
 };
 
 const MOUNT_FIX: &str = "Mount the volume in the container of Redis, and start Redis with that \
@@ -109,8 +109,8 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
 
 /// Explains a ConfigMap that holds a config file, and that no pod mounts. A *loose end* is such a
 /// part of the manifests that lacks its counterpart.
-fn explain_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
-    let LooseEnd::SpareConfig { holder: config_map, key } = loose_end else { return None };
+fn explain_loose_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
+    let LooseEnd::UnusedConfig { holder: config_map, key } = loose_end else { return None };
     let key_pointer = pointer::join("/data", key);
     if !is_redis_config(config_map.str_at(&key_pointer)?) {
         return None;
@@ -118,14 +118,15 @@ fn explain_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Ex
 
     let why = format!("no Redis reads {key}: no pod mounts ConfigMap {}", config_map.name());
     let fix = MOUNT_FIX.replace("the volume", "the ConfigMap");
-    let explanation = facts.warn(why).about(config_map, &key_pointer).fix(fix).endangers_data();
-    Some(explanation.rests_on(FactSource::inferred("no other manifests mount it")))
+    let explanation =
+        facts.blame_redis(why).blame_object(config_map, &key_pointer).fix(fix).fix_endangers_data();
+    Some(explanation.with_fact_source(FactSource::inferred("no other manifests mount it")))
 }
 
 /// Explains a mounted config file that no argument of Redis names.
 fn explain_file_not_passed(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let includes_are_unknown = facts.known_setting("include", "").is_none();
+    let includes_are_unknown = facts.known_setting_or("include", "").is_none();
     if !server.config.files.is_empty() || includes_are_unknown {
         return None;
     }
@@ -135,7 +136,7 @@ fn explain_file_not_passed(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if facts.may_run(server, has_conf_argument) || !server.config.missing.is_empty() {
         return None;
     }
-    Some(explanation.rests_on(ManifestFacts::image_source(server)))
+    Some(explanation.with_fact_source(ManifestFacts::image_source(server)))
 }
 
 fn has_conf_argument(command: &ScriptCommand) -> bool {
@@ -149,12 +150,12 @@ fn explain_unread_file(
     server: &Server,
     proof: &str,
 ) -> Option<Explanation> {
-    let mut files = facts.set.mounted_files(&facts.container(server)?);
+    let mut files = facts.objects.mounted_files(&facts.container(server)?);
     files.retain(|file| is_config_file(&file.path, &file.content));
     let first_file = files.first()?;
 
     // `--include` and standard input leave `config_file` empty, although Redis reads the file.
-    if facts.may_run(server, |command| command.is_given("include")) {
+    if facts.may_run(server, |command| command.contains_words("include")) {
         return None;
     }
     for file in &files {
@@ -178,8 +179,12 @@ fn explain_unread_file(
     let fix = advice.to_owned() + &advice_on_fatal_lines(facts, server, &first_file.content);
 
     let why = format!("Redis never reads the mounted file {}: {proof}", first_file.path);
-    let place = facts.field(server, "args").or_else(|| facts.field(server, "command"));
-    Some(Explanation { endangers_data, ..Explanation::new(server, why).at(place).fix(fix) })
+    let place =
+        facts.place_of_field(server, "args").or_else(|| facts.place_of_field(server, "command"));
+    Some(Explanation {
+        fix_endangers_data: endangers_data,
+        ..Explanation::new(server, why).at(place).fix(fix)
+    })
 }
 
 /// Returns a sentence of advice for each line of a config file that works on a host, but stops
@@ -233,7 +238,7 @@ fn find_unmounted_config<'a>(
     workload: &Workload<'a>,
 ) -> Option<UnmountedConfig<'a>> {
     for (volume_name, volume_pointer, volume) in workload.unmounted_volumes() {
-        let files = facts.set.files_of_volume(workload, volume);
+        let files = facts.objects.files_of_volume(workload, volume);
         if let Some(file) = files.into_iter().find(|file| is_redis_config(&file.content)) {
             return Some(UnmountedConfig { volume_name, volume_pointer, path: file.path });
         }
@@ -249,7 +254,7 @@ fn explain_unmounted_volume(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let config = find_unmounted_config(facts, &workload)?;
 
     let mut mounted_files =
-        workload.containers().flat_map(|container| facts.set.mounted_files(&container));
+        workload.containers().flat_map(|container| facts.objects.mounted_files(&container));
     if mounted_files.any(|file| is_redis_config(&file.content)) {
         return None;
     }
@@ -259,7 +264,7 @@ fn explain_unmounted_volume(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         config.path, config.volume_name
     );
     let place = workload.object.place_of(&config.volume_pointer);
-    Some(Explanation::new(server, why).at(place).fix(MOUNT_FIX).endangers_data())
+    Some(Explanation::new(server, why).at(place).fix(MOUNT_FIX).fix_endangers_data())
 }
 
 /// Explains the first config file that Redis is given and cannot open, if the pod has that file
@@ -277,7 +282,7 @@ fn explain_missing_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let failure = format!("Redis would not start: it cannot open {path}");
     let unmounted_volume = workload.unmounted_volumes().into_iter().find(|(_, _, volume)| {
-        let files = facts.set.files_of_volume(&workload, volume);
+        let files = facts.objects.files_of_volume(&workload, volume);
         files.iter().any(|file| file.path == file_name)
     });
     let explanation = if let Some((volume_name, volume_pointer, _)) = unmounted_volume {
@@ -285,19 +290,19 @@ fn explain_missing_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
             "{failure}, because no container mounts the volume {volume_name}, which has that file"
         );
         let fix = format!("Mount the volume {volume_name} at {folder}.");
-        facts.warn(why).at(workload.object.place_of(&volume_pointer)).fix(fix)
+        facts.blame_redis(why).at(workload.object.place_of(&volume_pointer)).fix(fix)
     } else if has_start_script {
         // The script may create the file.
         return None;
     } else {
         let meant_path = find_meant_file(facts, &container, path)?;
         let why = format!("{failure}; its config file is mounted as {meant_path}");
-        facts.warn(why).at(argument_place.clone()).fix(format!("Pass {meant_path}."))
+        facts.blame_redis(why).at(argument_place.clone()).fix(format!("Pass {meant_path}."))
     };
 
     // A `FactSource` says how certain the failure is, and `max` picks the less certain of two.
     let script_source = FactSource::written_if(!has_start_script, "no script makes that file");
-    Some(explanation.fails(script_source.max(ManifestFacts::image_source(server))))
+    Some(explanation.mark_as_failure(script_source.max(ManifestFacts::image_source(server))))
 }
 
 /// Returns the path of a mounted config file that has the folder or the name of the missing one.
@@ -310,7 +315,7 @@ fn find_meant_file(
     // A volume whose content we do not know may have the file.
     let may_exist = is_on_volume(container, missing_path);
 
-    for file in facts.set.mounted_files(container) {
+    for file in facts.objects.mounted_files(container) {
         let Some((folder, name)) = file.path.rsplit_once('/') else { continue };
         let is_similar = folder == missing_folder || (name == missing_name && !may_exist);
         if is_similar && is_redis_config(&file.content) {
@@ -322,7 +327,7 @@ fn find_meant_file(
 
 /// Returns edits that start Redis with its mounted config file, or mount the volume that has one.
 /// They are only tried in memory, and never written.
-fn sketch(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn trial_repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let container = facts.container(server)?;
     if finding.subject != server.id.workload.to_string() {
@@ -332,7 +337,7 @@ fn sketch(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let missing_folder =
         missing_file.and_then(|(path, _)| path.rsplit_once('/')).map(|(folder, _)| folder);
 
-    let mounted_files = facts.set.mounted_files(&container);
+    let mounted_files = facts.objects.mounted_files(&container);
     if let Some(file) = mounted_files.iter().find(|file| is_config_file(&file.path, &file.content))
     {
         if missing_folder.is_some() {

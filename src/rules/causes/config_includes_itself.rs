@@ -10,7 +10,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   message.",
     fix: "Remove the `include`, or name the file that was meant.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The exit code after SIGSEGV.
@@ -21,7 +21,7 @@ const SEGMENTATION_FAULT: i32 = 139;
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
     let (path, place) = context.server().config.include_cycle()?;
-    let (reason, exit_code) = context.member()?.last_exit.as_ref()?;
+    let (reason, exit_code) = context.affected_member()?.last_exit.as_ref()?;
     if *exit_code != SEGMENTATION_FAULT && reason != "OOMKilled" {
         return None;
     }

@@ -21,12 +21,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     category: Category::Start,
     explanation: "Redis, Sentinel, an init container or a sidecar crash-loops, or the kubelet \
                   cannot run it. The finding quotes the error.",
-    check: crate::rules::exporter::bare_password_file,
+    check: crate::rules::exporter::explain_bare_password_file,
     // No fix suits every crash. `advise` chooses one from the log.
     fix: "",
     confirm,
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains any crash in a test run by its error, and adds a fix if that error is a known one.
@@ -99,7 +99,7 @@ fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let sentinels = facts.sentinels();
     let sentinel = &sentinels.first()?.server;
 
-    let lines = facts.lines(sentinel);
+    let lines = facts.command_and_file_lines(sentinel);
     let (host, place) =
         lines.iter().find_map(|(line, place)| Some((monitored_host(line)?, place)))?;
     let variable = host.strip_prefix('$')?.trim_matches(['{', '}']);

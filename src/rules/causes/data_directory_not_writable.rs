@@ -5,7 +5,7 @@
 
 use crate::{
     manifest::{
-        Edit, gives_disks,
+        Edit, provisions_disks,
         roles::{Data, ScriptCommand, Volume},
     },
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
@@ -25,13 +25,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     predict,
     check,
-    doubts: Event::ALL,
-    example: Some([
+    doubtful_events: Event::ALL,
+    bad_and_good_example: Some([
         "pod: {securityContext: {runAsUser: 1000}}",
         "pod: {securityContext: {runAsUser: 1000, fsGroup: 1000}}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const COMPOSE_FIX: &str = "Remove `user`: the image gives up root by itself. A new named volume \
@@ -55,7 +55,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let why = "Redis cannot write to its data directory";
     let explanation =
         Explanation { reported_cause: crash_cause, ..context.explain(why).quote(line.as_str()) };
-    if context.upgraded_shard().is_some() {
+    if context.shard_with_loss_at_upgrade().is_some() {
         return Some(explanation.fix(
             "The old Redis cannot save. Before the rollout, copy its data with `redis-cli --rdb \
              dump.rdb`, and put that file on the volume.",
@@ -68,7 +68,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 /// Returns the log that would show a failed save, or `None` if the symptom does not suggest one.
 fn log_of_failed_server<'a>(context: &SymptomContext<'a>) -> Option<&'a ContainerLog> {
-    if context.restarted_shard().is_some() {
+    if context.shard_with_loss_at_restart().is_some() {
         return context.old_log();
     }
 
@@ -102,14 +102,15 @@ fn add_fix(
         };
     }
 
-    let place =
-        context.field("securityContext/runAsUser").or_else(|| context.field("securityContext"));
+    let place = context
+        .place_of_field("securityContext/runAsUser")
+        .or_else(|| context.place_of_field("securityContext"));
     let explanation = explanation.at(place);
     if context.facts.is_compose(context.server()) {
         return explanation.fix(COMPOSE_FIX);
     }
 
-    let has_fs_group = context.field("securityContext/fsGroup").is_some();
+    let has_fs_group = context.place_of_field("securityContext/fsGroup").is_some();
     if has_fs_group || matches!(data.volume, Volume::HostPath { .. }) {
         return explanation.fix(
             "Give the directory to Redis' user with `chown`, for example in an init container: \
@@ -122,7 +123,7 @@ fn add_fix(
 /// Returns the fix for a path that the server may not write to, if the path is on a bind mount
 /// whose folder is missing from the Compose project.
 pub(super) fn missing_folder_advice(context: &SymptomContext<'_>, path: &str) -> Option<String> {
-    let service = context.facts.set.get(&context.server().id.workload)?;
+    let service = context.facts.objects.get(&context.server().id.workload)?;
     let lifecycle = service.compose_lifecycle()?;
     let folder =
         lifecycle.root_folders.iter().find(|folder| Path::new(path).starts_with(folder))?;
@@ -149,7 +150,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
             return None;
         }
         let why = format!("user {user} would not be allowed to write to a new named volume");
-        return Some(facts.warn_at_field("securityContext/runAsUser", why).fix(COMPOSE_FIX));
+        return Some(facts.blame_field("securityContext/runAsUser", why).fix(COMPOSE_FIX));
     }
 
     let is_claim =
@@ -158,7 +159,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
     let why = format!("user {user} may not be allowed to write to a new disk: there is no fsGroup");
-    Some(facts.warn_at_field("securityContext/runAsUser", why))
+    Some(facts.blame_field("securityContext/runAsUser", why))
 }
 
 /// Predicts failed writes to a read-only root. Unlike `check`, this is also reported after a test
@@ -192,7 +193,8 @@ fn explain_read_only_root(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let has_volume_in_subfolder = !data.below.is_empty();
     let effect = if append_only && !has_volume_in_subfolder {
         "it would not start"
-    } else if saves_snapshots && facts.known_setting("stop-writes-on-bgsave-error", "yes")? == "yes"
+    } else if saves_snapshots
+        && facts.known_setting_or("stop-writes-on-bgsave-error", "yes")? == "yes"
     {
         "after the first snapshot fails, it refuses every write"
     } else {
@@ -200,7 +202,7 @@ fn explain_read_only_root(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     };
     let why =
         format!("Redis cannot write to {}, which is on the read-only root: {effect}", data.dir);
-    Some(facts.warn_at_field(FIELD, why).fix(MOUNT_FIX))
+    Some(facts.blame_field(FIELD, why).fix(MOUNT_FIX))
 }
 
 /// Explains a new disk that the entry point of Redis 8 leaves to root, because it has `lost+found`.
@@ -210,7 +212,7 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = facts.workload(server)?;
     let class_name = match &data.volume {
         Volume::Claim { object, .. } => {
-            let claim = facts.set.get(object.as_ref()?)?;
+            let claim = facts.objects.get(object.as_ref()?)?;
             claim.str_at("/spec/storageClassName")?
         }
         Volume::Template { name } => {
@@ -229,11 +231,11 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let group = facts.needed_group()?;
+    let group = facts.needed_fs_group()?;
     let writes_to_top_of_disk = data.dir == data.mount_path && facts.is_persistent();
-    let storage_class = facts.set.named("StorageClass", /* namespace */ "", class_name);
+    let storage_class = facts.objects.named("StorageClass", /* namespace */ "", class_name);
     let provisioner = storage_class.and_then(|class| class.str_at("/provisioner"));
-    if !writes_to_top_of_disk || !gives_disks(class_name, provisioner) {
+    if !writes_to_top_of_disk || !provisions_disks(class_name, provisioner) {
         return None;
     }
 
@@ -242,13 +244,13 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
          directory with lost+found to root"
     );
     let fix = format!("Set `fsGroup: {group}` in the pod's `securityContext`.");
-    Some(facts.warn_at_field("image", why).fix(fix))
+    Some(facts.blame_field("image", why).fix(fix))
 }
 
 /// Whether the command changes permissions or deals with `lost+found`.
 fn prepares_disk(command: &ScriptCommand) -> bool {
     // The search is by words, and `+` separates two words.
-    changes_permissions(command) || command.is_given("lost found")
+    changes_permissions(command) || command.contains_words("lost found")
 }
 
 /// Whether the command runs `chown` or `chmod`, itself or as an argument of `find` or `xargs`.
@@ -263,7 +265,7 @@ fn starts_by_script(facts: &ManifestFacts<'_>) -> bool {
     // The scripts of the init containers come first.
     let scripts = facts.scripts(&facts.redis.server);
     let Some(own_script) = scripts.last() else { return false };
-    own_script.start.iter().any(|command| command.is_followed)
+    own_script.start.iter().any(|command| command.calls_recorded_script)
 }
 
 /// Sets `fsGroup`. Returns `None` in Compose and on a read-only root, where that does not help.

@@ -24,21 +24,21 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Keep the data files between runs: do not remove or move them at the start.",
     confirm,
     check,
-    doubts: Event::ALL,
-    example: Some([
+    doubtful_events: Event::ALL,
+    bad_and_good_example: Some([
         "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f \
          /data/dump.rdb'], volumeMounts: [{name: data, mountPath: /data}]}]}",
         "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f \
          /data/temp-1.tmp'], volumeMounts: [{name: data, mountPath: /data}]}]}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that a restart lost in a test run, if the new process loaded no file although
 /// the old one wrote one.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let shard = context.restarted_shard()?;
+    let shard = context.shard_with_loss_at_restart()?;
     let log = context.new_log()?;
     let has_started = log.has(Logged::Initialized) && log.has(Logged::Ready);
     if !has_started || log.has(Logged::DataLoaded) {
@@ -106,13 +106,13 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
     let command = command_that_removes(facts)?;
-    Some(facts.warn("a script removes a data file at each start").at(command.place))
+    Some(facts.blame_redis("a script removes a data file at each start").at(command.place))
 }
 
 /// Replaces the `rm` with `true`. The line must have only one `rm`, so that no other is replaced.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let command = command_that_removes(facts).filter(|command| command.program() == "rm")?;
-    for (line, place) in facts.lines(&facts.redis.server) {
+    for (line, place) in facts.command_and_file_lines(&facts.redis.server) {
         if place.file != command.place.file || place.line != command.place.line {
             continue;
         }

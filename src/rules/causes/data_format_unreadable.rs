@@ -15,14 +15,14 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Keep the old image. To change it, start the new Redis on an empty volume and copy the \
           keys with a client.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains an upgrade that failed in a test run: the new Redis either refuses the RDB format and
 /// does not start, or misses the append-only folder and starts empty.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let [old_image, new_image] = &context.observation.upgrade.as_ref()?.images;
-    let place = context.facts.field(context.new_server(), "image");
+    let place = context.facts.place_of_field(context.new_server(), "image");
     if context.is_down() {
         let mut new_logs = context.logs().filter(|log| !log.before_event);
         let line = new_logs.find_map(|log| log.find(Logged::UnreadableFormat))?;
@@ -31,7 +31,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return Some(context.explain(why).at(place).quote(line));
     }
 
-    let (old, new) = context.upgraded_shard()?;
+    let (old, new) = context.shard_with_loss_at_upgrade()?;
     if !old.persistence.append_only || !new.persistence.append_only {
         return None;
     }
@@ -70,7 +70,7 @@ pub(super) fn predict_from_tags(facts: &ManifestFacts<'_>, old: &Redis) -> Optio
     };
     let finds_files = old.data.volume.outlives_the_pod() && old.data.volume == new.data.volume;
     let ignores_rdb_version = facts
-        .known_setting("rdb-version-check", "strict")
+        .known_setting_or("rdb-version-check", "strict")
         .is_some_and(|mode| mode.eq_ignore_ascii_case("relaxed"));
     if !writes_rdb || !finds_files || ignores_rdb_version {
         return None;
@@ -83,5 +83,5 @@ pub(super) fn predict_from_tags(facts: &ManifestFacts<'_>, old: &Redis) -> Optio
     // The old tag may also stand for an earlier version, whose files can be read.
     let source =
         FactSource::written_if(is_certain, format!("the newest version of {old_image} is running"));
-    Some(facts.warn_at_field("image", why).rests_on(source).for_event(Event::Upgrade))
+    Some(facts.blame_field("image", why).with_fact_source(source).for_event(Event::Upgrade))
 }

@@ -19,15 +19,15 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Mount a persistent volume at the data directory. Copy the data first: the new directory \
           starts empty.",
     confirm,
-    check: |facts| check(facts).map(Explanation::endangers_data),
-    example: Some(["redis.conf: dir /var/lib/redis", "redis.conf: dir /data/redis"]),
+    check: |facts| check(facts).map(Explanation::fix_endangers_data),
+    bad_and_good_example: Some(["redis.conf: dir /var/lib/redis", "redis.conf: dir /data/redis"]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that a restart lost in a test run, if no volume held the data directory.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let persistence = &context.restarted_shard()?.persistence;
+    let persistence = &context.shard_with_loss_at_restart()?.persistence;
     if !matches!(persistence.storage, StorageKind::Container | StorageKind::BesideClaim) {
         return None;
     }
@@ -42,12 +42,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         {
             let why = format!("{why}; claim {claim} is mounted at {path}");
             let place = container.workload.object.place_of(&format!("{pointer}/mountPath"));
-            return Some(context.explain(why).at(place).endangers_data());
+            return Some(context.explain(why).at(place).fix_endangers_data());
         }
     }
 
     let unused_claim_note = context.facts.unused_claim_note(context.server());
-    Some(context.explain(why + &unused_claim_note).endangers_data())
+    Some(context.explain(why + &unused_claim_note).fix_endangers_data())
 }
 
 /// Returns the name of the claim or claim template behind a volume, or `None` for any other volume.
@@ -74,10 +74,10 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         let why =
             format!("the claim keeps nothing: the data directory {} is on no volume", data.dir);
         let explanation =
-            facts.warn(why).at(container.workload.object.place_of(&mount_path_pointer));
+            facts.blame_redis(why).at(container.workload.object.place_of(&mount_path_pointer));
         let needs_files = (append_only || saves_snapshots) && !facts.redis.replicates;
         if needs_files {
-            return Some(explanation.fails(facts.start_source()));
+            return Some(explanation.mark_as_failure(facts.settings_source()));
         }
         return Some(explanation);
     }
@@ -91,7 +91,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let lost_data = if append_only { "the append-only file" } else { "the data" };
-    let explanation = facts.warn(format!(
+    let explanation = facts.blame_redis(format!(
         "{lost_data} goes with the container: {} is on no volume{}",
         data.dir,
         facts.unused_claim_note(server)
@@ -106,7 +106,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         data.dir
     );
     let source = FactSource::inferred("that volume is meant for the data");
-    Some(explanation.at(place).fix(fix).fails(source))
+    Some(explanation.at(place).fix(fix).mark_as_failure(source))
 }
 
 /// Puts the data directory on a claim: one that is mounted at another path, one that is not

@@ -28,21 +28,21 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     fix: "Keep the data on a PersistentVolumeClaim. Copy the data first: the new directory starts \
           empty.",
     confirm,
-    check: |facts| check(facts).map(Explanation::endangers_data),
-    example: Some([
+    check: |facts| check(facts).map(Explanation::fix_endangers_data),
+    bad_and_good_example: Some([
         "volume: {emptyDir: {}, persistentVolumeClaim: null}",
         "volume: {emptyDir: {}, persistentVolumeClaim: null}\nredis.conf: |\n  appendonly no\n  \
          save \"\"",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that a restart lost in a test run, if the event destroyed the volume or left it
 /// behind.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let shard = context.restarted_shard()?;
-    let old_master = context.member()?;
+    let shard = context.shard_with_loss_at_restart()?;
+    let old_master = context.affected_member()?;
     let workload = context.facts.workload(context.server())?;
     let event_destroys = context.observation.event?.spec().destroys;
     let persistence = &shard.persistence;
@@ -78,10 +78,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // A Compose service may mount a volume for its data while Redis writes elsewhere.
     if let Some((path, place)) = workload.object.misplaced_volume() {
         let why = format!("{why}; the volume for the data is mounted at {path}");
-        return Some(context.explain(why).at(place).fix(mount_advice(directory)).endangers_data());
+        return Some(
+            context.explain(why).at(place).fix(mount_advice(directory)).fix_endangers_data(),
+        );
     }
     let place = volume.map(|(pointer, _)| workload.object.place_of(&pointer));
-    Some(context.explain(why).at(place).endangers_data())
+    Some(context.explain(why).at(place).fix_endangers_data())
 }
 
 /// Whether the old master's pod, and with it the pod's volumes, no longer serves the data.
@@ -110,7 +112,7 @@ fn explain_left_on_node(
     directory: &str,
     volume_name: &str,
 ) -> Explanation {
-    let mut volumes = context.facts.set.manifests.of_kind("PersistentVolume");
+    let mut volumes = context.facts.objects.manifests.of_kind("PersistentVolume");
     let volume = volumes.find(|volume| volume.name() == volume_name);
     let place = volume.map(|volume| volume.place_of("/spec/hostPath"));
 
@@ -120,7 +122,7 @@ fn explain_left_on_node(
     );
     let fix = "Give the PersistentVolume a `nodeAffinity` for the node that has the data, or copy \
                the data to a claim of a storage class.";
-    context.explain(why).at(place).fix(fix).endangers_data()
+    context.explain(why).at(place).fix(fix).fix_endangers_data()
 }
 
 fn mount_advice(directory: &str) -> String {
@@ -137,13 +139,13 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let writes_files = append_only || saves_snapshots;
-    if let Some((path, place)) = facts.object()?.misplaced_volume()
+    if let Some((path, place)) = facts.redis_workload()?.misplaced_volume()
         && writes_files
     {
         let why =
             format!("the volume at {path} keeps nothing: Redis writes its data to {}", data.dir);
-        let explanation = facts.warn(why).at(place).fix(mount_advice(&data.dir));
-        return Some(explanation.fails(facts.start_source()));
+        let explanation = facts.blame_redis(why).at(place).fix(mount_advice(&data.dir));
+        return Some(explanation.mark_as_failure(facts.settings_source()));
     }
 
     let is_temporary =
@@ -168,22 +170,24 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         facts.unused_claim_note(server)
     );
 
-    let explanation = facts.warn(why).at(place);
+    let explanation = facts.blame_redis(why).at(place);
     if facts.unmounted_claim(server).is_some() {
-        return Some(explanation.fails(FactSource::inferred("that volume is meant for the data")));
+        return Some(
+            explanation.mark_as_failure(FactSource::inferred("that volume is meant for the data")),
+        );
     }
     Some(explanation)
 }
 
 /// Replaces the volume of a single pod with a claim, or with a named volume in Compose.
 pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let object = facts.object()?;
+    let object = facts.redis_workload()?;
     let data = &facts.redis.data;
     if facts.pod_count() != 1 {
         return None;
     }
     if object.is_of_compose() {
-        return object.edits_for_named_volume(&data.dir, facts.set.root);
+        return object.edits_for_named_volume(&data.dir, facts.objects.root);
     }
     // A claim is left as it is, because only the cluster knows which node has its data.
     if matches!(data.volume, Volume::Claim { .. } | Volume::Template { .. }) {

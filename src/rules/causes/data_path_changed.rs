@@ -10,13 +10,13 @@ pub(super) const RULE: CauseRule = CauseRule {
                   Redis starts empty.",
     fix: "Keep the old path, or move the files in an init container before Redis starts.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that were lost when a test run rolled out the change, if the directory or the
 /// name of the data files differs between the old and the new Redis.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let (old, new) = context.upgraded_shard()?;
+    let (old, new) = context.shard_with_loss_at_upgrade()?;
     let facts = context.facts;
     let server = context.new_server();
     // This names a volume that outlives the pod, such as `claim data-redis-0`.
@@ -31,7 +31,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         let sub_path_pointer = format!("{}/subPath", facts.redis.data.mount);
         let mut place = facts.workload(server)?.object.place_of(&sub_path_pointer);
         if old.persistence.directory != new.persistence.directory
-            && let Some(dir_line) = facts.setting_or_mention(server, "dir")
+            && let Some(dir_line) = facts.place_of_setting_or_mention(server, "dir")
         {
             place = dir_line;
         }
@@ -51,7 +51,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
             let why = format!(
                 "{setting} changed from {old_name} to {new_name}, so Redis does not find its data"
             );
-            return Some(context.explain(why).at(facts.setting_or_mention(server, setting)));
+            return Some(
+                context.explain(why).at(facts.place_of_setting_or_mention(server, setting)),
+            );
         }
     }
     None

@@ -31,21 +31,21 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     fix: "Give the master persistent data, or delay its restart until a replica is promoted.",
     confirm,
     check,
-    race,
-    example: Some([
+    timing_risk,
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  appendonly no\n  \
          save \"\"",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: save \"\"",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that a restart lost in a test run, although a replica had them. If another rule
 /// knows why the master lost its data, the explanation begins with that cause.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    context.restarted_shard()?;
-    let old_master = context.member()?;
+    context.shard_with_loss_at_restart()?;
+    let old_master = context.affected_member()?;
     let resync_line = find_resync_line(context, old_master);
     if resync_line.is_none() && !replica_follows_restarted_master(context, old_master) {
         return explain_promoted_empty_replica(context);
@@ -67,13 +67,13 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         }
         None => context.explain(why),
     };
-    Some(explanation.quote(resync_line).endangers_data())
+    Some(explanation.quote(resync_line).fix_endangers_data())
 }
 
 /// Explains a loss that a former replica caused: it has no append-only file, restarted empty in its
 /// pod, and was promoted before it had synced.
 fn explain_promoted_empty_replica(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let shard = context.shard()?;
+    let shard = context.shard_with_lost_writes()?;
     let pod = &shard.read_back.as_ref()?.pod;
     let (promoted, _) = context.view().masters().find(|(master, _)| master.pod == *pod)?;
     let before = &context.observation.before.view;
@@ -87,7 +87,7 @@ fn explain_promoted_empty_replica(context: &SymptomContext<'_>) -> Option<Explan
         return None;
     }
 
-    let view_while_empty = context.later_views().find(|view| is_empty(view, promoted))?;
+    let view_while_empty = context.later_views().find(|view| has_no_keys(view, promoted))?;
     let wiped = find_wiped_replica(view_while_empty, context.view(), promoted)?;
     let why = format!(
         "{pod} restarted empty, with appendonly off, and became master before it had synced; {} \
@@ -96,7 +96,7 @@ fn explain_promoted_empty_replica(context: &SymptomContext<'_>) -> Option<Explan
     );
     let explanation = Explanation::new(server, why).at(server.config.place_of("appendonly"));
     let fix = super::persistence_off::RULE.fix;
-    Some(explanation.fix(fix).with_roles(view_while_empty).endangers_data())
+    Some(explanation.fix(fix).with_member_states(view_while_empty).fix_endangers_data())
 }
 
 /// Whether the manifests turn the append-only file on, or do not show that it is off.
@@ -110,7 +110,7 @@ fn may_have_append_only_file(context: &SymptomContext<'_>, server: &Server) -> b
 }
 
 /// Whether the member's process has no keys in this view.
-fn is_empty(view: &HealthView, member: &Member) -> bool {
+fn has_no_keys(view: &HealthView, member: &Member) -> bool {
     view.redis().any(|(other, redis)| other.run_id == member.run_id && redis.keys == 0)
 }
 
@@ -191,12 +191,12 @@ fn find_resync_line<'a>(context: &SymptomContext<'a>, old_master: &Member) -> Op
 
 /// Predicts the wipe from the manifests alone, for a Redis with Sentinels and without persistence.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    if !facts.is_watched() || !writes_nothing_to_disk(facts) {
+    if !facts.is_watched_by_sentinels() || !writes_nothing_to_disk(facts) {
         return None;
     }
     let why = "a master that restarts before the Sentinels notice would wipe its replicas: it \
                writes nothing to disk";
-    Some(facts.warn_at_setting("save", why))
+    Some(facts.blame_setting("save", why))
 }
 
 /// Whether both the append-only file and snapshots are known to be off.
@@ -208,7 +208,7 @@ fn writes_nothing_to_disk(facts: &ManifestFacts<'_>) -> bool {
 
 /// Reports the risk of `check` as one that depends on timing, so that a test run may pass by luck.
 /// The restart races with the failover, unless the start script waits or asks the Sentinels.
-fn race(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+fn timing_risk(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let explanation = check(facts)?;
     let monitors = facts.sentinels().into_iter().flat_map(|sentinel| &sentinel.monitors);
     let down_after_ms = monitors.map(|monitor| monitor.down_after).max().unwrap_or(0);

@@ -19,17 +19,17 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Set `maxmemory-policy noeviction`, so that a full Redis refuses writes.",
     predict,
     confirm,
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: |\n  maxmemory 1gb\n  maxmemory-policy allkeys-lru",
         "redis.conf: |\n  maxmemory 1gb\n  maxmemory-policy noeviction",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that were lost when a test run filled the memory, if Redis evicted keys.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let shard = context.shard()?;
+    let shard = context.shard_with_lost_writes()?;
     let measurements = context.observation.capacity.as_ref()?;
     let maxmemory = measurements.maxmemory_bytes?;
     if measurements.when_full != Some(WhenFull::Evicts) {
@@ -41,7 +41,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         "Redis evicts keys at its maxmemory of {}: the policy is {policy}",
         format_size(maxmemory)
     );
-    let place = context.facts.setting_or_mention(context.server(), "maxmemory-policy");
+    let place = context.facts.place_of_setting_or_mention(context.server(), "maxmemory-policy");
     Some(context.explain(why).at(place))
 }
 
@@ -65,22 +65,22 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     } else {
         return Vec::new();
     };
-    vec![facts.warn_at_setting("maxmemory-policy", why).for_event(Event::MemoryFull)]
+    vec![facts.blame_setting("maxmemory-policy", why).for_event(Event::MemoryFull)]
 }
 
 /// Returns the `maxmemory-policy`, if Redis has a `maxmemory` and evicts keys when it reaches it.
 pub(super) fn evicting_policy<'a>(facts: &ManifestFacts<'a>) -> Option<&'a str> {
     let has_maxmemory = facts.redis.maxmemory().flatten().is_some();
-    let policy = facts.known_setting("maxmemory-policy", "noeviction")?;
+    let policy = facts.known_setting_or("maxmemory-policy", "noeviction")?;
     let evicts = has_maxmemory && !policy.eq_ignore_ascii_case("noeviction");
     evicts.then_some(policy)
 }
 
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    facts.configure("maxmemory-policy", "noeviction")
+    facts.set_redis_setting("maxmemory-policy", "noeviction")
 }
 
 /// Whether clients use this Redis both as a queue and as a cache.
 pub(super) fn is_cache_and_queue(facts: &ManifestFacts<'_>) -> bool {
-    facts.usage.kind() == Some(Use::Queue) && facts.usage.cache.is_some()
+    facts.usage.kind() == Some(Use::Queue) && facts.usage.cache_evidence.is_some()
 }

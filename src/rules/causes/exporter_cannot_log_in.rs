@@ -12,13 +12,13 @@ pub(super) const RULE: CauseRule = CauseRule {
                   on memory and replication never fire.",
     fix: "Give the exporter `REDIS_PASSWORD` from the Secret that Redis uses.",
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "sidecar: {name: exporter, image: oliver006/redis_exporter:v1.81.0}\nredis.conf: \
          requirepass example",
         "sidecar: {name: exporter, image: oliver006/redis_exporter:v1.81.0, env: [{name: \
          REDIS_PASSWORD, value: example}]}\nredis.conf: requirepass example",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Predicts the failed login from the manifests alone. Reports nothing if a variable or an argument
@@ -33,10 +33,10 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         workload.containers().find(|container| container.pointer == exporter.id.pointer)?;
 
     let has_env_from = container.items("envFrom").next().is_some();
-    if has_env_from || facts.set.environment(&container).iter().any(may_hold_password) {
+    if has_env_from || facts.objects.environment(&container).iter().any(may_hold_password) {
         return None;
     }
-    let scripts = Script::read_up_to(facts.set, &container);
+    let scripts = Script::read_up_to(facts.objects, &container);
     // The scripts of the init containers come first.
     let exporter_script = scripts.last()?;
     if exporter_script.at_start().any(may_pass_password) {
@@ -45,7 +45,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let why = "the exporter would report redis_up 0: Redis has a password, and the exporter gets \
                none";
-    Some(facts.warn(why).at(exporter.id.place.clone()))
+    Some(facts.blame_redis(why).at(exporter.id.place.clone()))
 }
 
 fn may_hold_password(variable: &Variable) -> bool {
@@ -58,7 +58,7 @@ fn may_hold_password(variable: &Variable) -> bool {
 /// Whether the command has an argument that may be a password, or runs a script that we cannot
 /// read.
 fn may_pass_password(command: &ScriptCommand) -> bool {
-    let is_unread_script = !command.is_followed && command.program().ends_with("sh");
+    let is_unread_script = !command.calls_recorded_script && command.program().ends_with("sh");
     is_unread_script || command.words.iter().any(|word| may_be_password_argument(word))
 }
 

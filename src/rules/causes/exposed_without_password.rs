@@ -14,11 +14,11 @@ pub(super) const RULE: CauseRule = CauseRule {
                   files as its user.",
     fix: "Set `requirepass` from a Secret, or make the Service a `ClusterIP`.",
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "service: {type: LoadBalancer}",
         "service: {type: LoadBalancer}\nredis.conf: requirepass example",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The kinds that route external traffic to a Service, besides those with `Route` in their name.
@@ -44,10 +44,10 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    if let Some(place) = facts.object()?.open_port() {
+    if let Some(place) = facts.redis_workload()?.published_redis_port_place() {
         let why = "the published port opens a Redis without a password to other machines";
         let fix = "Publish the port on `127.0.0.1` only, remove it, or set `requirepass`.";
-        return Some(facts.warn(why).at(place).fix(fix));
+        return Some(facts.blame_redis(why).at(place).fix(fix));
     }
 
     let Exposure { object, pointer, .. } = find_exposure(facts)?;
@@ -56,17 +56,17 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         object.kind(),
         object.name()
     );
-    Some(facts.warn(why).about(object, &pointer))
+    Some(facts.blame_redis(why).blame_object(object, &pointer))
 }
 
 /// Returns the first exposure of the Redis under test: by one of its Services, or else by its pod.
 fn find_exposure<'a>(facts: &ManifestFacts<'a>) -> Option<Exposure<'a>> {
     let server = &facts.redis.server;
-    let pod_services = server.pod_services(facts.set);
+    let pod_services = server.pod_services(facts.objects);
     let services = server.services.iter().chain(pod_services.iter().map(|(_, service)| service));
     for service in services {
-        if let Some(object) = facts.set.get(&service.key)
-            && let Some(exposure) = Exposure::for_service(facts.set.manifests, object)
+        if let Some(object) = facts.objects.get(&service.key)
+            && let Some(exposure) = Exposure::for_service(facts.objects.manifests, object)
         {
             return Some(exposure);
         }
@@ -84,12 +84,12 @@ pub(crate) struct Exposure<'set> {
     /// The JSON pointer of the field that is responsible; empty for the whole object.
     pub(crate) pointer: String,
     /// Completes a sentence about the object: `is of type NodePort`.
-    pub(crate) how: String,
+    pub(crate) description: String,
 }
 
 impl<'set> Exposure<'set> {
     fn new(object: &'set Object, pointer: &str, description: &str) -> Self {
-        Self { object, pointer: pointer.into(), how: description.into() }
+        Self { object, pointer: pointer.into(), description: description.into() }
     }
 
     /// Returns the first exposure of a Service: its type, its external IPs, or a route to it.

@@ -13,8 +13,11 @@ pub(super) const RULE: CauseRule = CauseRule {
                   cannot read the files of a newer one.",
     fix: "Name the version that runs now, which `INFO server` shows, in the tag of the same image.",
     check,
-    example: Some(["container: {image: redis:latest}", "container: {image: redis:7.4}"]),
-    ..CauseRule::UNKNOWN
+    bad_and_good_example: Some([
+        "container: {image: redis:latest}",
+        "container: {image: redis:7.4}",
+    ]),
+    ..CauseRule::FALLBACK
 };
 
 /// Reports such a tag in the manifests, if Redis keeps files that another version would have to
@@ -28,11 +31,14 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     // Compose has one host, which keeps its image until the user pulls.
-    let is_started_by_hand =
-        facts.object().is_some_and(|object| object.is_of_compose() && !object.runs_unattended());
+    let is_started_by_hand = facts
+        .redis_workload()
+        .is_some_and(|object| object.is_of_compose() && !object.runs_unattended());
     let why = "a restart may bring another major version, whose files the old one cannot read: \
                the image has no version";
-    Some(facts.warn_at_field("image", why).hint_if(is_started_by_hand).fix(pinning_advice(image)))
+    Some(
+        facts.blame_field("image", why).only_hint_if(is_started_by_hand).fix(pinning_advice(image)),
+    )
 }
 
 /// Returns the advice to pin the version that runs now. It suggests no other image, which would
@@ -43,7 +49,7 @@ fn pinning_advice(image: &ImageRef) -> String {
 
     // Any version tag shows whether the publisher has withdrawn them all, so the 7 is arbitrary.
     let with_any_version = ImageRef { tag: Some("7".into()), ..image.clone() };
-    if with_any_version.withdrawn_to().is_some() {
+    if with_any_version.copy_if_withdrawn().is_some() {
         return format!(
             "Pin the image that runs now by its digest, as `{name}@sha256:…`: its publisher has \
              withdrawn all version tags."

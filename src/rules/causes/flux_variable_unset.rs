@@ -13,5 +13,5 @@ pub(super) const RULE: CauseRule = CauseRule {
                   nothing.",
     fix: "Set the variable in `postBuild`, give it a default with `${NAME:=}`, or write \
           `$${NAME}` if it is meant for a shell.",
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };

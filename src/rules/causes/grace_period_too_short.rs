@@ -19,14 +19,14 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     fix: "Raise `terminationGracePeriodSeconds`.",
     confirm,
     check,
-    doubts: &[Event::ContainerTerminated, Event::Rollout],
-    example: Some([
+    doubtful_events: &[Event::ContainerTerminated, Event::Rollout],
+    bad_and_good_example: Some([
         "redis.conf: |\n  appendonly no\n  maxmemory 8gb",
         "redis.conf: |\n  appendonly no\n  maxmemory 8gb\npod: {terminationGracePeriodSeconds: \
          300}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The cause that is reported when Redis is killed before its final save.
@@ -50,7 +50,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return Some(point_at_grace_period(context, context.explain(why).predicted()));
     }
 
-    let needs_final_save = !context.restarted_shard()?.persistence.append_only;
+    let needs_final_save = !context.shard_with_loss_at_restart()?.persistence.append_only;
     let was_killed = context.observation.faults.iter().any(|fault| fault.outlived_grace);
     let is_graceful_stop = context.observation.event?.spec().graceful;
     if !(needs_final_save && was_killed && is_graceful_stop) {
@@ -73,7 +73,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 /// Points the explanation at the line of the grace period. For Compose, it also adds a fix with the
 /// name that the field has there.
 fn point_at_grace_period(context: &SymptomContext<'_>, explanation: Explanation) -> Explanation {
-    let explanation = explanation.at(context.field("terminationGracePeriodSeconds"));
+    let explanation = explanation.at(context.place_of_field("terminationGracePeriodSeconds"));
     if context.facts.is_compose(context.server()) {
         explanation.fix("Raise `stop_grace_period`.")
     } else {
@@ -96,7 +96,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         "the grace period of {grace} s may end before Redis has saved {}",
         format_size(maxmemory)
     );
-    Some(facts.warn_at_field("terminationGracePeriodSeconds", why))
+    Some(facts.blame_field("terminationGracePeriodSeconds", why))
 }
 
 /// Sets the grace period to three times its old value, or three times the estimated time of a full

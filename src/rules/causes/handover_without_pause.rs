@@ -27,7 +27,7 @@ pub(super) const RULE: CauseRule = CauseRule {
           ask for the failover. The pause must last until Redis has stopped. It needs Redis 6.2.",
     confirm,
     inspect,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a run that failed because writes from during the event were lost.
@@ -65,7 +65,8 @@ pub(super) fn explain_lossy_handover(
     }
 
     let command_place = find_in_pod(facts, server, |server| failover_command(facts, server));
-    let hook_place = find_in_pod(facts, server, |server| facts.field(server, "lifecycle/preStop"));
+    let hook_place =
+        find_in_pod(facts, server, |server| facts.place_of_field(server, "lifecycle/preStop"));
     let request_line = observation.logged(Logged::FailoverRequested);
 
     // A Sentinel that logs to a file, or logs only warnings, does not show the request. If even the
@@ -106,6 +107,6 @@ fn failover_command(facts: &ManifestFacts<'_>, server: &Server) -> Option<Place>
         .pre_stop
         .iter()
         .chain(own_script.at_start())
-        .find(|command| command.is_given("sentinel failover"))?;
+        .find(|command| command.contains_words("sentinel failover"))?;
     Some(command.place.clone())
 }

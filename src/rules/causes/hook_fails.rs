@@ -29,7 +29,7 @@ pub(super) const RULE: CauseRule = CauseRule {
           with `kubectl exec`.",
     confirm,
     explain_sign,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The exit codes of a process that was stopped from outside: a clean exit, SIGKILL and SIGTERM.
@@ -72,7 +72,7 @@ impl<'m> HookOutcome<'m> {
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])?;
     // With any other exit code the process failed by itself, and the hook with it.
-    if let Some((_, exit_code)) = &context.member()?.last_exit
+    if let Some((_, exit_code)) = &context.affected_member()?.last_exit
         && !STOPPED_EXIT_CODES.contains(exit_code)
     {
         return None;
@@ -97,20 +97,21 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
         None => String::new(),
     };
     let why = format!("the {hook_name} hook of {} fails{exit_note}", sign.container_label());
-    let place = sign.field(facts, &format!("/lifecycle/{hook_name}"));
+    let place = sign.place_of_field(facts, &format!("/lifecycle/{hook_name}"));
     let explanation = sign.explain(facts, why).at(place).quote(outcome.error);
-    let Some(container) = sign.spec(facts) else { return Some(explanation) };
+    let Some(container) = sign.container_in_manifests(facts) else { return Some(explanation) };
 
     // The hook may fail only because the stand-in for its image lacks a program.
-    let stand_in = ImageStandIn::observed(sign.observation, text(container.json, "/image"));
+    let stand_in =
+        ImageStandIn::for_observed_image(sign.observation, text(container.json, "/image"));
     if let Some(missing_tool) =
-        stand_in.and_then(|stand_in| stand_in.lacks_tool(warning.message.lines()))
+        stand_in.and_then(|stand_in| stand_in.find_missing_tool(warning.message.lines()))
     {
         let why = format!(
             "the {hook_name} hook of {} was not tested: it fails here",
             sign.container_label()
         );
-        return Some(Explanation { why, ..explanation.fails(missing_tool.into()) });
+        return Some(Explanation { why, ..explanation.mark_as_failure(missing_tool.into()) });
     }
 
     if hook_name == "postStart" {
@@ -126,7 +127,7 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
     // If the run stopped all pods at once, the hook had no other pod to hand over to.
     let has_no_peer =
         sign.observation.event.is_some_and(|event| event.spec().needs == EventNeeds::SeveralPods);
-    let explanation = explanation.hint_if(ends_itself || has_no_peer);
+    let explanation = explanation.only_hint_if(ends_itself || has_no_peer);
 
     if sentinel_ends_first(facts, &container, &warning.message) {
         return Some(explanation.fix(
@@ -139,7 +140,8 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
 
 /// Whether the command may shut Redis down. A script is judged by its name, as it is not read here.
 fn may_shut_down(command: &ScriptCommand) -> bool {
-    command.is_given("shutdown") || command.words.iter().any(|word| word.ends_with("shutdown.sh"))
+    command.contains_words("shutdown")
+        || command.words.iter().any(|word| word.ends_with("shutdown.sh"))
 }
 
 /// Whether the hook's error names the port of a Sentinel in the same pod that gets SIGTERM at once.

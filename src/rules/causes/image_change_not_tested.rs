@@ -16,7 +16,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Run with access to the registry, or name a program for each image under `images:` in \
           the config file.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
@@ -24,5 +24,5 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
     let why = format!("the new image was not tested: {}", context.symptom.text);
-    Some(context.explain(why).at(context.field("image")))
+    Some(context.explain(why).at(context.place_of_field("image")))
 }

@@ -12,17 +12,19 @@ pub(super) const RULE: CauseRule = CauseRule {
                   stand-in. Redis was tested without it.",
     fix: "Log in to its registry, or name a program or archive under `images:` in the config file.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a container that a test run left out, and points at its `image` in the manifests.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let SymptomKind::LeftOut { part: index } = context.symptom.kind else { return None };
     let (workload_key, _container_name, image) = context.observation.left_out.get(index)?;
-    let mut workloads = context.facts.set.manifests.workloads();
+    let mut workloads = context.facts.objects.manifests.workloads();
     let workload = workloads.find(|workload| workload.object.key().to_string() == *workload_key)?;
     let container = workload.containers().find(|container| container.json["image"] == *image)?;
 
     let why = format!("the {}", context.symptom.text);
-    Some(context.explain(why).about(workload.object, &format!("{}/image", container.pointer)))
+    Some(
+        context.explain(why).blame_object(workload.object, &format!("{}/image", container.pointer)),
+    )
 }

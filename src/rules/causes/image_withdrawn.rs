@@ -13,11 +13,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Move to a maintained image. Until then, use the copy in `bitnamilegacy`, which gets no \
           updates.",
     predict,
-    example: Some([
+    bad_and_good_example: Some([
         "container: {image: bitnami/redis:7.4}",
         "container: {image: bitnamilegacy/redis:7.4}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Looks for withdrawn images in the manifests: in the pod of Redis, and in those of the Sentinels
@@ -40,7 +40,7 @@ fn explain_withdrawn_image(facts: &ManifestFacts<'_>, server: &Server) -> Option
     containers.extend(facts.workload(server)?.containers());
     let (container, legacy_copy) = containers
         .iter()
-        .find_map(|container| Some((container, container.image().withdrawn_to()?)))?;
+        .find_map(|container| Some((container, container.image().copy_if_withdrawn()?)))?;
 
     let why = format!(
         "the next pull of {} would fail: its publisher has withdrawn all version tags",
@@ -51,5 +51,9 @@ fn explain_withdrawn_image(facts: &ManifestFacts<'_>, server: &Server) -> Option
          mind its paths and variables."
     );
     let image_pointer = format!("{}/image", container.pointer);
-    Some(Explanation::new(server, why).about(container.workload.object, &image_pointer).fix(fix))
+    Some(
+        Explanation::new(server, why)
+            .blame_object(container.workload.object, &image_pointer)
+            .fix(fix),
+    )
 }

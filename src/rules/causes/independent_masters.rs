@@ -23,8 +23,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     inspect,
     check,
-    example: Some(["spec: {replicas: 3}", "spec: {replicas: 3}\nservice: {clusterIP: None}"]),
-    ..CauseRule::UNKNOWN
+    bad_and_good_example: Some([
+        "spec: {replicas: 3}",
+        "spec: {replicas: 3}\nservice: {clusterIP: None}",
+    ]),
+    ..CauseRule::FALLBACK
 };
 
 /// Warns about the independent masters that a test run saw, even if the run lost nothing.
@@ -39,8 +42,14 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
     let Some(risk) = describe_risk(facts, observation) else { return Vec::new() };
 
     let why = format!("the {master_count} replicas of the workload are independent masters {risk}");
-    let place = facts.workload_field(server, "/spec/replicas");
-    vec![Explanation::new(server, why).at(place).with_roles(view).predicted().endangers_data()]
+    let place = facts.place_of_workload_field(server, "/spec/replicas");
+    vec![
+        Explanation::new(server, why)
+            .at(place)
+            .with_member_states(view)
+            .predicted()
+            .fix_endangers_data(),
+    ]
 }
 
 /// Names the claim or the Service that the masters share, with the consequence. Returns `None` if
@@ -75,7 +84,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if facts.pod_count() <= 1 || facts.redis.replicates {
         return None;
     }
-    if facts.known_setting("cluster-enabled", "no")? != "no" || facts.is_watched() {
+    if facts.known_setting_or("cluster-enabled", "no")? != "no" || facts.is_watched_by_sentinels() {
         return None;
     }
     let service = facts.redis.server.services.iter().find(|service| !service.headless)?;
@@ -85,7 +94,12 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         facts.pod_count(),
         service.key.name
     );
-    Some(facts.warn(why).at(facts.object()?.place_of("/spec/replicas")).endangers_data())
+    Some(
+        facts
+            .blame_redis(why)
+            .at(facts.redis_workload()?.place_of("/spec/replicas"))
+            .fix_endangers_data(),
+    )
 }
 
 /// Explains a failure of a test run that independent masters caused.
@@ -97,7 +111,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 /// find their data.
 fn explain_split_by_upgrade(context: &SymptomContext<'_>) -> Option<Explanation> {
     let master_count = context.observation.masters_split_by_upgrade().len();
-    let reached_another_pod = context.shard().is_some_and(|shard| {
+    let reached_another_pod = context.shard_with_lost_writes().is_some_and(|shard| {
         shard.read_back.as_ref().is_some_and(|read_back| read_back.pod != shard.pod)
     });
     let explains_symptom =
@@ -110,8 +124,8 @@ fn explain_split_by_upgrade(context: &SymptomContext<'_>) -> Option<Explanation>
         "one master becomes {master_count} independent masters, which do not replicate: a client \
          may not find what it wrote"
     );
-    let place = context.facts.workload_field(context.server(), "/spec/replicas");
-    Some(context.explain(why).at(place).endangers_data())
+    let place = context.facts.place_of_workload_field(context.server(), "/spec/replicas");
+    Some(context.explain(why).at(place).fix_endangers_data())
 }
 
 /// Explains writes that were lost because several masters wrote to the same files.
@@ -120,7 +134,7 @@ fn explain_overwritten_files(context: &SymptomContext<'_>) -> Option<Explanation
     let shards = &context.observation.shards;
     let has_several_masters =
         context.observation.topology == RedisTopology::Independent && shards.len() > 1;
-    let persistence = &context.shard()?.persistence;
+    let persistence = &context.shard_with_lost_writes()?.persistence;
     if !has_several_masters || persistence.storage != StorageKind::Claim {
         return None;
     }
@@ -134,7 +148,7 @@ fn explain_overwritten_files(context: &SymptomContext<'_>) -> Option<Explanation
     });
     if !share_directory
         || !first_persistence.append_only
-        || has_folder_per_pod(facts, facts.object()?)
+        || has_folder_per_pod(facts, facts.redis_workload()?)
     {
         return None;
     }
@@ -143,6 +157,6 @@ fn explain_overwritten_files(context: &SymptomContext<'_>) -> Option<Explanation
         "the {} pods are independent masters and overwrite each other's files on {claim}",
         shards.len()
     );
-    let place = facts.workload_field(context.server(), "/spec/replicas");
-    Some(context.explain(why).at(place).endangers_data())
+    let place = facts.place_of_workload_field(context.server(), "/spec/replicas");
+    Some(context.explain(why).at(place).fix_endangers_data())
 }

@@ -19,7 +19,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Let the container end at SIGTERM: start its program with `exec`, or add `trap exit \
           TERM` to its script.",
     explain_sign,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains the kill of a container in a pod with Redis or Sentinel. It is only a hint, unless the
@@ -36,7 +36,8 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
         && sign.observation.before.view.replicas().next().is_none();
     let why =
         format!("{} did not end within its grace period, so it was killed", sign.container_label());
-    let explanation = sign.explain(facts, why).hint_if(!sign.is_of_redis() && !prolongs_outage);
+    let explanation =
+        sign.explain(facts, why).only_hint_if(!sign.is_of_redis() && !prolongs_outage);
     Some(add_fix(facts, sign, explanation))
 }
 
@@ -50,9 +51,9 @@ fn add_fix(facts: &ManifestFacts<'_>, sign: &Sign<'_>, explanation: Explanation)
         );
     }
 
-    let container = sign.spec(facts);
+    let container = sign.container_in_manifests(facts);
     if container.is_some_and(|container| container.json["lifecycle"]["preStop"].is_object()) {
-        return explanation.at(sign.field(facts, "/lifecycle/preStop")).fix(
+        return explanation.at(sign.place_of_field(facts, "/lifecycle/preStop")).fix(
             "The `preStop` hook counts towards the grace period. Shorten the hook, or raise the \
              period.",
         );

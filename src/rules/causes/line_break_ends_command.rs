@@ -18,11 +18,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Put the command on one line.",
     predict,
     check,
-    example: Some([
+    bad_and_good_example: Some([
         r#"container: {args: [sh, -c, "exec redis-server /conf/redis.conf\n  --requirepass example"]}"#,
         r#"container: {args: [sh, -c, "exec redis-server /conf/redis.conf \\\n  --requirepass example"]}"#,
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The settings that can lose existing data when they first take effect.
@@ -39,7 +39,7 @@ const DATA_SETTINGS: [&str; 10] = [
     "slaveof",
 ];
 /// Replaces the rule's usual fix if one of [`DATA_SETTINGS`] is cut off.
-const CAREFUL_FIX: &str = "Put the command on one line. If that turns on `appendonly`, run \
+const FIX_WITH_DATA_CAUTIONS: &str = "Put the command on one line. If that turns on `appendonly`, run \
                            `CONFIG SET appendonly yes` first; if it changes `dir` or a file name, \
                            copy the data. `replicaof` and `maxmemory` can delete keys.";
 
@@ -54,7 +54,7 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
         let Some(mut explanation) = explain(facts, &container, &own_script.start) else { continue };
 
         if own_script.start.iter().any(has_cut_off_data_setting) {
-            explanation = explanation.fix(CAREFUL_FIX).endangers_data();
+            explanation = explanation.fix(FIX_WITH_DATA_CAUTIONS).fix_endangers_data();
         }
         explanations.push(explanation);
     }
@@ -63,17 +63,17 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
 
 /// Whether the command is really a line of cut-off options, of which one affects the data.
 fn has_cut_off_data_setting(command: &ScriptCommand) -> bool {
-    is_option(command.program()) && DATA_SETTINGS.iter().any(|name| command.is_given(name))
+    is_option(command.program()) && DATA_SETTINGS.iter().any(|name| command.contains_words(name))
 }
 
 /// Checks the containers that set up a Redis Cluster. This is reported only when nothing runs,
 /// because a test run sees these containers fail.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let mut setups = facts
-        .cluster_setups()
+        .cluster_setup_containers()
         .into_iter()
         .filter(|setup| setup.workload.object.key() != facts.redis.server.id.workload);
-    setups.find_map(|setup| explain(facts, &setup, &Script::all_commands(facts.set, &setup)))
+    setups.find_map(|setup| explain(facts, &setup, &Script::all_commands(facts.objects, &setup)))
 }
 
 /// Explains the first line that begins with an option, if it follows a command of Redis.
@@ -102,14 +102,15 @@ fn explain(
          its arguments",
         cut_command.program()
     );
-    let explanation = facts.warn(why).at(cut_command.place.clone()).fails(FactSource::Written);
+    let explanation =
+        facts.blame_redis(why).at(cut_command.place.clone()).mark_as_failure(FactSource::Written);
     Some(Explanation { subject: container.workload.object.key().to_string(), ..explanation })
 }
 
 fn is_redis_program(command: &ScriptCommand) -> bool {
     ["-server", "-sentinel", "-cli"]
         .iter()
-        .any(|suffix| products::is_redis_with(command.program(), suffix))
+        .any(|suffix| products::is_redis_with_suffix(command.program(), suffix))
 }
 
 fn is_option(word: &str) -> bool {

@@ -14,11 +14,11 @@ pub(super) const RULE: CauseRule = CauseRule {
                   use more than they request.",
     fix: "Request at least `maxmemory`.",
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {requests: {memory: 128Mi}}}",
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {requests: {memory: 1536Mi}}}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Compares the container's memory request in the manifests with `maxmemory`, if both are known.
@@ -36,5 +36,5 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         format_size(request_bytes),
         format_size(maxmemory_bytes)
     );
-    Some(facts.warn_at_field(REQUEST_FIELD, why))
+    Some(facts.blame_field(REQUEST_FIELD, why))
 }

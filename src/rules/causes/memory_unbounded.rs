@@ -3,7 +3,7 @@
 use crate::{
     manifest::{Edit, applications::Use},
     rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
-    survival::{Event, events::Fills, observation::EventObservation},
+    survival::{Event, events::FilledResource, observation::EventObservation},
     verdicts::finding::Finding,
 };
 
@@ -17,22 +17,25 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     predict,
     inspect,
     check,
-    example: Some(["container: {resources: {}}", "redis.conf: maxmemory 1gb"]),
-    sketch: Some(sketch),
-    ..CauseRule::UNKNOWN
+    bad_and_good_example: Some(["container: {resources: {}}", "redis.conf: maxmemory 1gb"]),
+    trial_repair: Some(trial_repair),
+    ..CauseRule::FALLBACK
 };
 
-const WHY: &str = "Redis may fill its node: it has neither maxmemory nor a memory limit";
+const NO_LIMIT_MESSAGE: &str =
+    "Redis may fill its node: it has neither maxmemory nor a memory limit";
 
 /// Warns after a test run that filled the memory, if it found neither limit.
 fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let Some(measurements) = &observation.capacity else { return Vec::new() };
     let has_limit =
         measurements.maxmemory_bytes.is_some() || measurements.memory_limit_bytes.is_some();
-    if has_limit || !observation.filled(Fills::Memory) {
+    if has_limit || !observation.filled(FilledResource::Memory) {
         return Vec::new();
     }
-    vec![facts.warn_at_setting("maxmemory", WHY).predicted().for_event(Event::MemoryFull)]
+    vec![
+        facts.blame_setting("maxmemory", NO_LIMIT_MESSAGE).predicted().for_event(Event::MemoryFull),
+    ]
 }
 
 /// Reports the result of `check` for a cache, which grows without end. This way `verify` shows it
@@ -47,12 +50,12 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
 
 /// Returns edits that follow the advice for a cache. They are only tried in memory, so the size is
 /// invented.
-fn sketch(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn trial_repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if facts.usage.kind() != Some(Use::Cache) {
         return None;
     }
-    let mut edits = facts.configure("maxmemory", "16mb")?;
-    edits.extend(facts.configure("maxmemory-policy", "allkeys-lru")?);
+    let mut edits = facts.set_redis_setting("maxmemory", "16mb")?;
+    edits.extend(facts.set_redis_setting("maxmemory-policy", "allkeys-lru")?);
     Some(edits)
 }
 
@@ -63,20 +66,20 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     // Report nothing if only the running container knows `maxmemory`.
     let maxmemory = facts.redis.maxmemory()?;
     let has_limit = maxmemory.is_some()
-        || facts.redis.memory_limit(facts.set).is_some()
-        || !facts.set.of_kind("LimitRange", &server.id.workload.namespace).is_empty();
+        || facts.redis.memory_limit(facts.objects).is_some()
+        || !facts.objects.of_kind("LimitRange", &server.id.workload.namespace).is_empty();
     if has_limit {
         return None;
     }
 
     let is_deliberate =
-        server.config.value("maxmemory") == Some("0") && !facts.usage.is_written_cache();
-    let explanation = facts.warn_at_setting("maxmemory", WHY);
-    Some(explanation.hint_if(is_deliberate || !is_expected_to_fill(facts)))
+        server.config.value("maxmemory") == Some("0") && !facts.usage.is_explicit_cache();
+    let explanation = facts.blame_setting("maxmemory", NO_LIMIT_MESSAGE);
+    Some(explanation.only_hint_if(is_deliberate || !is_expected_to_fill(facts)))
 }
 
 /// Whether Redis is expected to fill up: a client uses it as a cache, or it has an eviction policy.
 pub(super) fn is_expected_to_fill(facts: &ManifestFacts<'_>) -> bool {
-    let policy = facts.known_setting("maxmemory-policy", "noeviction");
-    facts.usage.is_written_cache() || policy.is_some_and(|policy| policy != "noeviction")
+    let policy = facts.known_setting_or("maxmemory-policy", "noeviction");
+    facts.usage.is_explicit_cache() || policy.is_some_and(|policy| policy != "noeviction")
 }

@@ -13,15 +13,16 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Correct the name.",
     confirm,
     check,
-    example: Some(["redis.conf: apendfsync always", "redis.conf: appendfsync always"]),
+    bad_and_good_example: Some(["redis.conf: apendfsync always", "redis.conf: appendfsync always"]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The largest edit distance that counts as a typing error.
-const MAX_EDITS: usize = 2;
+const MAX_EDIT_DISTANCE: usize = 2;
 
-/// Common settings, separated by spaces. No other real setting is within [`MAX_EDITS`] of them.
+/// Common settings, separated by spaces. No other real setting is within [`MAX_EDIT_DISTANCE`] of
+/// them.
 const COMMON_SETTINGS: &str = "appendonly appendfsync appendfilename dbfilename maxmemory \
                                maxmemory-policy maxclients requirepass masterauth replicaof \
                                protected-mode min-replicas-to-write min-replicas-max-lag \
@@ -48,7 +49,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let why = format!(
         "Redis would refuse to start: there is no setting {written}; did you mean {meant}?"
     );
-    Some(facts.warn_at_setting(written, why).fails(facts.start_source()))
+    Some(facts.blame_setting(written, why).mark_as_failure(facts.settings_source()))
 }
 
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
@@ -71,11 +72,12 @@ pub(crate) fn meant_setting(name: &str) -> Option<&'static str> {
 }
 
 fn is_misspelling_of(name: &str, setting: &str) -> bool {
-    if name == setting || name.len().abs_diff(setting.len()) > MAX_EDITS {
+    if name == setting || name.len().abs_diff(setting.len()) > MAX_EDIT_DISTANCE {
         return false;
     }
 
     // Each letter that the setting lacks takes one edit. This is cheaper than the edit distance.
     let foreign_letters = name.chars().filter(|letter| !setting.contains(*letter)).count();
-    foreign_letters <= MAX_EDITS && strsim::damerau_levenshtein(name, setting) <= MAX_EDITS
+    foreign_letters <= MAX_EDIT_DISTANCE
+        && strsim::damerau_levenshtein(name, setting) <= MAX_EDIT_DISTANCE
 }

@@ -15,13 +15,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Remove `loadmodule` for the modules of the image.",
     confirm,
     predict,
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: loadmodule /usr/local/lib/redis/modules//rejson.so\ncontainer: {image: \
          redis:8.2}",
         "redis.conf: loadmodule /usr/local/lib/redis/modules//rejson.so\ncontainer: {image: \
          redis:8.2, command: [redis-server]}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a crash in a test run, if Redis aborted at a module that it could open.
@@ -57,7 +57,7 @@ fn explain_duplicate_module(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         "Redis would not start: it loads the module {path} twice, because the entry point of \
          {image} loads it too"
     );
-    Some(facts.warn(why).at(place.clone()))
+    Some(facts.blame_redis(why).at(place.clone()))
 }
 
 /// Whether the entry point starts the server itself, and not a shell. Only then does it add the

@@ -17,12 +17,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Add three Sentinels, and let clients ask them for the master.",
     confirm,
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: replicaof redis-0.redis 6379",
         "redis.conf: replicaof redis-0.redis 6379\nsentinel.conf: sentinel monitor m 10.0.0.1 \
          6379 2",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a test run in which the master was kept down and no replica took over.
@@ -36,20 +36,20 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         RedisTopology::Replicated => {
             let why =
                 "this is plain replication, without Sentinels or any other automatic failover";
-            context.explain(why).at(context.replicaof())
+            context.explain(why).at(context.place_of_replicaof())
         }
         RedisTopology::Cluster => explain_cluster(context, fault)?,
         _ => return None,
     };
-    Some(explanation.with_roles(context.view()))
+    Some(explanation.with_member_states(context.view()))
 }
 
 /// Explains why a Redis Cluster promoted no replica after this fault.
 fn explain_cluster(context: &SymptomContext<'_>, fault: &InjectedFault) -> Option<Explanation> {
     let view_before = &context.observation.before.view;
-    let replication_id = &context.member()?.redis()?.replication_id;
+    let replication_id = &context.affected_member()?.redis()?.replication_id;
     let survived = |member: &Member| !fault.pods.contains(&member.pod);
-    let replicas_place = context.facts.workload_field(context.server(), "/spec/replicas");
+    let replicas_place = context.facts.place_of_workload_field(context.server(), "/spec/replicas");
 
     // The failed master and its replicas share a replication id.
     let mut shard_members =
@@ -68,7 +68,7 @@ fn explain_cluster(context: &SymptomContext<'_>, fault: &InjectedFault) -> Optio
         return Some(context.explain(why).fix(fix).at(replicas_place));
     }
 
-    let place = context.setting("cluster-replica-no-failover")?;
+    let place = context.place_of_setting("cluster-replica-no-failover")?;
     if !context.server().config.is_on("cluster-replica-no-failover", /* default */ false) {
         return None;
     }
@@ -79,10 +79,10 @@ fn explain_cluster(context: &SymptomContext<'_>, fault: &InjectedFault) -> Optio
 /// Predicts from the manifests alone that a replica is never promoted. It is only a hint unless the
 /// data is known to be needed.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    let replicaof_line = ManifestFacts::setting(&facts.redis.server, "replicaof")?;
+    let replicaof_line = ManifestFacts::place_of_setting(&facts.redis.server, "replicaof")?;
     if !facts.has_no_sentinel_anywhere() {
         return None;
     }
     let why = "nothing would promote a replica if the master fails: there are no Sentinels";
-    Some(facts.warn(why).at(replicaof_line).hint_if(!facts.usage.needs_data()))
+    Some(facts.blame_redis(why).at(replicaof_line).only_hint_if(!facts.usage.needs_data()))
 }

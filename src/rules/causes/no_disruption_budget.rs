@@ -9,11 +9,11 @@ pub(super) const RULE: CauseRule = CauseRule {
                   the master with its replicas.",
     fix: "Add a PodDisruptionBudget with `maxUnavailable: 1`.",
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nbudget: {maxUnavailable: 1}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Reports the missing budget in the manifests. It is only a hint unless the data is known to be
@@ -29,5 +29,5 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         .is_some();
     let drains = if has_required_anti_affinity { "drains of several nodes" } else { "a drain" };
     let why = format!("{drains} may evict all pods at once: no PodDisruptionBudget selects them");
-    Some(facts.warn(why).hint_if(!facts.usage.needs_data()))
+    Some(facts.blame_redis(why).only_hint_if(!facts.usage.needs_data()))
 }

@@ -14,7 +14,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Let one pod start without `replicaof` when no master is running.",
     confirm,
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a test run that found no master, if every Redis answers as a replica.
@@ -29,7 +29,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
     // A replica is displayed as a clause, such as `redis-0 follows 10.0.0.1`.
     let why = format!("no Redis is master: all are replicas, and {first_replica}");
-    Some(context.explain(why).at(context.replicaof()).with_roles(view))
+    Some(context.explain(why).at(context.place_of_replicaof()).with_member_states(view))
 }
 
 /// Makes the start script skip `replicaof` when the Sentinels name the pod itself as the master.
@@ -40,7 +40,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         return None;
     }
 
-    let lines = facts.lines(&facts.redis.server);
+    let lines = facts.command_and_file_lines(&facts.redis.server);
     let mut edits = Vec::new();
     for (line, place) in &lines {
         let Some(variable) = master_variable(line) else { continue };

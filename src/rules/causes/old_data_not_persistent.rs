@@ -15,7 +15,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "If you need the data, start the new Redis beside the old one with `REPLICAOF`, and \
           promote it once it is in sync.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that were lost when a test run rolled out the change, if the old Redis had no
@@ -26,7 +26,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let old_persistence = &context.restarted_shard()?.persistence;
+    let old_persistence = &context.shard_with_loss_at_restart()?.persistence;
     let has_lasting_volume = old_persistence.source.is_some();
     if !has_lasting_volume {
         return Some(context.explain(format!(

@@ -13,7 +13,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Turn on the operator's Sentinels or automatic failover, if it has them. If it only \
           needs more time, set `limits.PATH.operator-failover` in the config file.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a test run in which no replica took over, if an operator runs a Redis without Sentinels
@@ -26,5 +26,5 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let why = format!("the operator of {custom_resource} did not replace the master");
-    Some(context.explain(why).with_roles(context.view()))
+    Some(context.explain(why).with_member_states(context.view()))
 }

@@ -15,7 +15,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Upgrade the operator or report this to its maintainers. If it runs Sentinels, let \
           clients ask them for the master.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains clients that fail in a test run, if the operator's Service for the master selects a
@@ -32,12 +32,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         Some(election) => &election.view,
         None => context.view(),
     };
-    let mislabelled = view.misselected()?;
+    let mislabelled = view.wrongly_selected_member()?;
 
     let why = format!(
         "the operator of {custom_resource} leaves a stale master label: {} {}",
         observation.route,
         mislabelled.describe_misselection()
     );
-    Some(context.explain(why).with_roles(view))
+    Some(context.explain(why).with_member_states(view))
 }

@@ -22,14 +22,14 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Upgrade the operator or report this to its maintainers. A volume and `appendonly yes` \
           limit the loss.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains lost writes, if a replica took over and later followed the old master's pod again.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let observation = context.observation;
     let resource = observation.operator.as_ref()?;
-    let old_pod = &context.shard()?.pod;
+    let old_pod = &context.shard_with_lost_writes()?.pod;
     let before = &observation.before.view;
 
     // First a replica takes over. In a later view it follows the old master's pod again.
@@ -54,7 +54,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
          outdated and wiped {}",
         successor.pod
     );
-    Some(context.explain(why).quote(last_resync).with_roles(view_after_return))
+    Some(context.explain(why).quote(last_resync).with_member_states(view_after_return))
 }
 
 /// Returns a master of `view` whose process was a replica in the view `before`.

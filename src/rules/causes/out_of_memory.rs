@@ -30,12 +30,12 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     confirm,
     check: explain_millibyte_limit,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 1Gi}}}",
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 2Gi}}}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const LIMIT_FIELD: &str = "resources/limits/memory";
@@ -77,7 +77,7 @@ fn explain_killed_container(context: &SymptomContext<'_>) -> Option<Explanation>
     if !context.has_problem(&[ProblemKind::Crash, ProblemKind::NotReady]) || !context.is_down() {
         return None;
     }
-    let (exit_reason, _exit_code) = context.member()?.last_exit.as_ref()?;
+    let (exit_reason, _exit_code) = context.affected_member()?.last_exit.as_ref()?;
     if exit_reason != "OOMKilled" {
         return None;
     }
@@ -86,7 +86,7 @@ fn explain_killed_container(context: &SymptomContext<'_>) -> Option<Explanation>
         return Some(explanation);
     }
     let why = format!("the container {} runs out of memory: OOMKilled", context.server().id.name);
-    Some(context.explain(why).at(context.field(LIMIT_FIELD)))
+    Some(context.explain(why).at(context.place_of_field(LIMIT_FIELD)))
 }
 
 /// Returns the number in a memory limit such as `512m`, which means thousandths of a byte.
@@ -102,14 +102,14 @@ fn explain_millibyte_limit(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         "the container cannot start: the memory limit {number}m is {number} thousandths of a byte"
     );
     let fix = format!("Write `{number}Mi`.");
-    Some(facts.warn_at_field(LIMIT_FIELD, why).fix(fix).fails(FactSource::Written))
+    Some(facts.blame_field(LIMIT_FIELD, why).fix(fix).mark_as_failure(FactSource::Written))
 }
 
 /// Warns if `maxmemory` is not set, or leaves less than a tenth of the memory limit free.
 fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     // The outer `None` means that `maxmemory` is unknown, and the inner one that it is not set.
     let Some(maxmemory) = facts.redis.maxmemory() else { return Vec::new() };
-    let Some(limit) = facts.redis.memory_limit(facts.set) else { return Vec::new() };
+    let Some(limit) = facts.redis.memory_limit(facts.objects) else { return Vec::new() };
     let ninety_percent_of_limit = limit / 10 * 9;
     let has_headroom = maxmemory.is_some_and(|bytes| bytes < ninety_percent_of_limit);
     if has_headroom || millibyte_limit(facts).is_some() {
@@ -120,8 +120,8 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
         || facts.usage.kind().is_some_and(|kind| kind != Use::Cache)
         || super::memory_unbounded::is_expected_to_fill(facts);
     let explanation =
-        add_sizes_and_fix(facts.warn("Redis may be OOM-killed"), facts, maxmemory, limit);
-    vec![explanation.for_event(Event::MemoryFull).hint_if(!is_likely_to_matter)]
+        add_sizes_and_fix(facts.blame_redis("Redis may be OOM-killed"), facts, maxmemory, limit);
+    vec![explanation.for_event(Event::MemoryFull).only_hint_if(!is_likely_to_matter)]
 }
 
 /// Appends both sizes to the cause, and advises a memory limit of twice `maxmemory`.
@@ -155,7 +155,7 @@ fn add_sizes_and_fix(
     };
 
     let server = facts.server(&explanation.subject, &facts.redis.server.id.name);
-    let place = facts.field(server, LIMIT_FIELD);
+    let place = facts.place_of_field(server, LIMIT_FIELD);
     let why = format!("{} when it is full: {sizes}", explanation.why);
     Explanation { why, ..explanation }.at(place).fix(fix)
 }
@@ -167,10 +167,10 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         return Some(fields.iter().filter_map(|field| correct_suffix(facts, field)).collect());
     }
 
-    let limit = facts.redis.memory_limit(facts.set)?;
+    let limit = facts.redis.memory_limit(facts.objects)?;
     let Some(maxmemory) = facts.redis.maxmemory()? else {
         let half_limit_mib = limit / 2 / MEBIBYTE;
-        return facts.configure("maxmemory", &format!("{half_limit_mib}mb"));
+        return facts.set_redis_setting("maxmemory", &format!("{half_limit_mib}mb"));
     };
 
     // The new limit is twice `maxmemory`, and at least one and a half times the old limit.

@@ -27,11 +27,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     inspect,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: |\n  requirepass example\n  user default on nopass ~* +@all",
         "redis.conf: |\n  requirepass example\n  user default on >example ~* +@all",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const DEFAULT_USER_HAS_NOPASS: &str = "the ACL user `default` has `nopass`";
@@ -74,7 +74,7 @@ fn explain(server: &Server, login: &OpenLogin) -> Explanation {
     let why = format!(
         "Redis ignores `requirepass`, and a client can use keys without a password: {cause}"
     );
-    Explanation::new(server, why).at(place).fails(FactSource::Observed)
+    Explanation::new(server, why).at(place).mark_as_failure(FactSource::Observed)
 }
 
 /// Warns if the ACL settings in the manifests override `requirepass`.
@@ -83,7 +83,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let why =
         format!("Redis would ignore `requirepass` and serve clients without a password: {cause}");
     let place = place_of_user(&facts.redis.server, "default");
-    Some(facts.warn(why).at(place).fails(facts.start_source()))
+    Some(facts.blame_redis(why).at(place).mark_as_failure(facts.settings_source()))
 }
 
 /// Returns why `requirepass` has no effect, or `None` unless the manifests prove that it has none.
@@ -101,7 +101,7 @@ fn why_requirepass_is_ignored(facts: &ManifestFacts<'_>) -> Option<&'static str>
         return reads_without_password(default_user).then_some(DEFAULT_USER_HAS_NOPASS);
     };
 
-    let mounted_files = facts.set.mounted_files(&facts.container(server)?);
+    let mounted_files = facts.objects.mounted_files(&facts.container(server)?);
     let acl_file = mounted_files.into_iter().find(|file| file.path == acl_path)?;
     let acl = Config::from_text(&acl_file.content);
     if let Some(default_user) = line_of_user(&acl, "default") {
@@ -110,7 +110,7 @@ fn why_requirepass_is_ignored(facts: &ManifestFacts<'_>) -> Option<&'static str>
 
     // Any other content may be encrypted, or a placeholder that a tool fills in.
     let is_blank_config_map = acl_file.content.trim().is_empty()
-        && acl_file.from.as_ref().is_some_and(|source| source.kind == "ConfigMap");
+        && acl_file.source.as_ref().is_some_and(|source| source.kind == "ConfigMap");
     let has_only_user_lines = acl.names().eq(["user"]);
     (is_blank_config_map || has_only_user_lines).then_some("the ACL file lacks the user `default`")
 }

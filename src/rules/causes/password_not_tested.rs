@@ -19,7 +19,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Run the test again. If the result is the same, see what keeps Redis from answering, \
           such as a low `maxclients`.",
     inspect,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Reports each attempt to use Redis without its password that got no answer.

@@ -16,12 +16,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Move the password to a Secret and pass it as a variable or a file.",
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: requirepass example",
         "container: {args: [--requirepass, $(PASSWORD)], env: [{name: PASSWORD, valueFrom: \
          {secretKeyRef: {name: redis, key: password}}}]}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Warns if the password is written literally in the Redis workload or in a ConfigMap.
@@ -41,7 +41,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let why = "the password is in the workload or a ConfigMap, which more users can read than a \
                Secret";
-    Some(facts.warn(why).at(password.place.clone()))
+    Some(facts.blame_redis(why).at(password.place.clone()))
 }
 
 /// Whether the password comes from a Secret, or a Secret in the namespace holds a config file.
@@ -51,7 +51,7 @@ fn may_be_in_secret(facts: &ManifestFacts<'_>, password: &Password) -> bool {
     }
 
     let namespace = &facts.redis.server.id.workload.namespace;
-    facts.set.of_kind("Secret", namespace).iter().any(|secret| holds_config_file(secret))
+    facts.objects.of_kind("Secret", namespace).iter().any(|secret| holds_config_file(secret))
 }
 
 fn holds_config_file(secret: &Object) -> bool {
@@ -66,10 +66,10 @@ fn holds_config_file(secret: &Object) -> bool {
 fn is_in_workload_or_config_map(facts: &ManifestFacts<'_>, value: &str) -> bool {
     let workload = &facts.redis.server.id.workload;
     let mut texts = Vec::new();
-    for config_map in facts.set.of_kind("ConfigMap", &workload.namespace) {
+    for config_map in facts.objects.of_kind("ConfigMap", &workload.namespace) {
         every_text(&config_map.json, &mut texts);
     }
-    if let Some(object) = facts.set.get(workload) {
+    if let Some(object) = facts.objects.get(workload) {
         every_text(&object.json, &mut texts);
     }
 

@@ -28,9 +28,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some(["redis.conf: |\n  appendonly no\n  save \"\"", "redis.conf: save \"\""]),
+    bad_and_good_example: Some([
+        "redis.conf: |\n  appendonly no\n  save \"\"",
+        "redis.conf: save \"\"",
+    ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The settings that name the data files, with their default values.
@@ -42,7 +45,7 @@ const DEFAULT_FILE_NAMES: [(&str, &str); 3] = [
 
 /// Explains writes that were lost in a restart of a Redis without persistence.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let shard = context.restarted_shard()?;
+    let shard = context.shard_with_loss_at_restart()?;
     if shard.persistence.append_only || shard.persistence.snapshots {
         return None;
     }
@@ -72,14 +75,14 @@ pub(super) fn advise_append_only(
 ) -> Explanation {
     let server = context.server();
     let fix = if context.facts.may_set(server, &["appendonly yes"])
-        && let Some(place) = context.facts.mention(server, &["appendonly yes"])
+        && let Some(place) = context.facts.line_mentioning(server, &["appendonly yes"])
     {
         let advice = format!("make Redis use the `appendonly yes` at {place}, which has no effect");
         RULE.fix.replace("set `appendonly yes`", &advice)
     } else {
         RULE.fix.to_owned()
     };
-    explanation.fix(fix).endangers_data()
+    explanation.fix(fix).fix_endangers_data()
 }
 
 /// Warns if Redis has a persistent volume but never writes to it.
@@ -93,7 +96,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let why = "the volume keeps nothing: appendonly is off and save is empty";
-    Some(facts.warn_at_setting("save", why).endangers_data())
+    Some(facts.blame_setting("save", why).fix_endangers_data())
 }
 
 /// Whether Redis or a `preStop` hook may write a snapshot when the pod stops.
@@ -104,15 +107,15 @@ fn may_save_at_shutdown(facts: &ManifestFacts<'_>) -> bool {
 }
 
 fn may_save(command: &ScriptCommand) -> bool {
-    let is_unknown_script = !command.is_followed && command.program().ends_with("sh");
-    command.is_given("save") || command.is_given("bgsave") || is_unknown_script
+    let is_unknown_script = !command.calls_recorded_script && command.program().ends_with("sh");
+    command.contains_words("save") || command.contains_words("bgsave") || is_unknown_script
 }
 
 /// Turns the append-only file on, unless Redis would then ignore a backup that the manifests
 /// restore.
 pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let mut edits = facts.configure("appendonly", "yes")?;
-    if facts.usage.restore.as_ref().is_some_and(|restore| !restore.converts) {
+    let mut edits = facts.set_redis_setting("appendonly", "yes")?;
+    if facts.usage.restore.as_ref().is_some_and(|restore| !restore.converts_snapshot) {
         return None;
     }
 
@@ -129,7 +132,7 @@ pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>
 /// append-only file.
 fn convert_snapshot(facts: &ManifestFacts<'_>) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    let object = facts.object()?;
+    let object = facts.redis_workload()?;
     if !has_convertible_snapshot(facts) {
         return None;
     }
@@ -158,7 +161,7 @@ fn has_convertible_snapshot(facts: &ManifestFacts<'_>) -> bool {
     let loads_snapshots = image.is_official() && image.major().is_none_or(|major| major >= 4);
     let has_default_names = DEFAULT_FILE_NAMES
         .into_iter()
-        .all(|(name, file)| facts.known_setting(name, file) == Some(file));
+        .all(|(name, file)| facts.known_setting_or(name, file) == Some(file));
     let has_only_snapshots =
         facts.persistence().is_some_and(|(append_only, snapshots)| !append_only && snapshots);
 

@@ -19,7 +19,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Give the pod what the reason asks for, or change the rule of the namespace that refuses \
           it.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a missing pod with the last `FailedCreate` event of its workload.

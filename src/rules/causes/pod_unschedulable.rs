@@ -17,7 +17,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   quotes the scheduler.",
     fix: "Relax the constraint that the scheduler names, or add a node that meets it.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Words in the scheduler's message, each with the field of the manifest that it refers to.
@@ -33,14 +33,14 @@ const FIELDS_BY_KEYWORD: [(&str, &str); 6] = [
 /// Quotes the scheduler, and points at the constraint that it names.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Unschedulable])?;
-    let why = match context.member() {
+    let why = match context.affected_member() {
         Some(member) => member.to_string(),
         None => problem.text.clone(),
     };
     let constraint_place = FIELDS_BY_KEYWORD
         .iter()
         .filter(|(keyword, _)| why.contains(keyword))
-        .find_map(|(_, field)| context.field(field));
+        .find_map(|(_, field)| context.place_of_field(field));
 
     // The report shows this cause twice. Its list `causes` points at the workload, and its finding
     // at the constraint.

@@ -22,10 +22,10 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // With this cause, only a run can show whether Redis keeps its data at these events.
-    doubts: &[Event::Rollout],
+    doubtful_events: &[Event::Rollout],
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some(["kind: Pod", "kind: StatefulSet"]),
-    ..CauseRule::UNKNOWN
+    bad_and_good_example: Some(["kind: Pod", "kind: StatefulSet"]),
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a Pod that did not come back after the event.
@@ -41,14 +41,18 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let why = format!("{} is a Pod by itself: no controller creates it again", object.key());
-    Some(context.explain(why).at(object.place.clone()).endangers_data())
+    Some(context.explain(why).at(object.place.clone()).fix_endangers_data())
 }
 
 /// Warns if Redis runs in a bare Pod.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    if facts.object()?.kind() != "Pod" {
+    if facts.redis_workload()?.kind() != "Pod" {
         return None;
     }
 
-    Some(facts.warn("nothing would replace this Pod after its deletion or the loss of its node"))
+    Some(
+        facts.blame_redis(
+            "nothing would replace this Pod after its deletion or the loss of its node",
+        ),
+    )
 }

@@ -34,19 +34,22 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // The risk depends on timing or on the scheduler, so a passing rollout does not refute it.
-    race: |facts| Some(check(facts)?.for_event(Event::Rollout)),
+    timing_risk: |facts| Some(check(facts)?.for_event(Event::Rollout)),
     // With this cause, only a run can show whether Redis keeps its data at these events.
-    doubts: &[Event::Rollout],
+    doubtful_events: &[Event::Rollout],
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some(["kind: Deployment", "kind: Deployment\nspec: {strategy: {type: Recreate}}"]),
+    bad_and_good_example: Some([
+        "kind: Deployment",
+        "kind: Deployment\nspec: {strategy: {type: Recreate}}",
+    ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains lost writes of a Redis without replicas, if its old and its new pod overlapped.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let shard = context.shard()?;
-    let old_master = context.member()?;
+    let shard = context.shard_with_lost_writes()?;
+    let old_master = context.affected_member()?;
     let event = context.observation.event?;
     let before = &context.observation.before.view;
     if before.replicas().next().is_some() {
@@ -116,7 +119,7 @@ fn add_advice(
     }
 
     let fix = "Use a StatefulSet with the same claim: it waits until the old pod is gone.";
-    Some(explanation.about(object, "/kind").fix(fix).endangers_data())
+    Some(explanation.blame_object(object, "/kind").fix(fix).fix_endangers_data())
 }
 
 /// Warns if a rollout would run two Redis on one volume, or behind one Service.
@@ -128,11 +131,11 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let strategy_place = facts.object().map(|object| object.place_of("/spec/strategy"));
+    let strategy_place = facts.redis_workload().map(|object| object.place_of("/spec/strategy"));
     if facts.is_persistent() {
         let why = "a rollout would start the new pod on the volume of the old one, which still \
                    writes";
-        return Some(facts.warn(why).at(strategy_place));
+        return Some(facts.blame_redis(why).at(strategy_place));
     }
 
     let is_single_redis = facts.pod_count() == 1 && !facts.redis.replicates;
@@ -147,7 +150,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         service.key.name
     );
     let is_hint = true;
-    Some(facts.warn(why).at(strategy_place).hint_if(is_hint))
+    Some(facts.blame_redis(why).at(strategy_place).only_hint_if(is_hint))
 }
 
 /// Sets the Deployment's strategy to `Recreate`.

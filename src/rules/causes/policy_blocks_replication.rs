@@ -27,13 +27,13 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npolicy: {ingress: [{from: \
          [{podSelector: {matchLabels: {app: shop}}}]}]}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npolicy: {ingress: [{from: \
          [{podSelector: {matchLabels: {app: redis}}}]}]}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// A connection that replication or Sentinel needs.
@@ -64,7 +64,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     {
         let why = "the replicas could not reach their master: no NetworkPolicy admits the Redis \
                    pods themselves";
-        return Some(facts.warn(why).about(policy, "/spec"));
+        return Some(facts.blame_redis(why).blame_object(policy, "/spec"));
     }
 
     for sentinel in facts.sentinels() {
@@ -77,7 +77,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
                  at port {}",
                 server.port
             );
-            return Some(facts.warn(why).about(policy, "/spec/ingress"));
+            return Some(facts.blame_redis(why).blame_object(policy, "/spec/ingress"));
         }
     }
     None
@@ -102,7 +102,7 @@ pub(in crate::rules) fn warn_of_plugin_policy(facts: &ManifestFacts<'_>) -> Opti
     let source = FactSource::left_to_plugin(&policy.title, remedy);
     Some(FindingDraft::new(
         &RULE,
-        facts.warn(why).at(policy.place.clone()).predicted().fails(source),
+        facts.blame_redis(why).at(policy.place.clone()).predicted().mark_as_failure(source),
     ))
 }
 
@@ -116,7 +116,7 @@ fn required_links<'a>(facts: &ManifestFacts<'a>) -> Vec<ServerLink<'a>> {
     let mut links = Vec::new();
 
     let follows_another_workload =
-        facts.redis.replicates && !facts.is_watched() && facts.roles.redis.len() > 1;
+        facts.redis.replicates && !facts.is_watched_by_sentinels() && facts.roles.redis.len() > 1;
     if facts.is_replicated() && !follows_another_workload {
         links.push(ServerLink { from: tested, to: tested });
     }
@@ -155,8 +155,8 @@ fn blocking_policy<'a>(facts: &ManifestFacts<'a>, server: &Server) -> Option<&'a
     }
 
     let workload = facts.workload(server)?;
-    let pod = PolicyPod::for_workload(facts.set, &workload);
-    match decide(facts.set, Direction::Ingress, &pod, &pod, server.port) {
+    let pod = PolicyPod::for_workload(facts.objects, &workload);
+    match decide(facts.objects, Direction::Ingress, &pod, &pod, server.port) {
         PolicyDecision::Denied(policy) => Some(policy),
         PolicyDecision::Open
         | PolicyDecision::Allowed

@@ -17,13 +17,13 @@ pub(super) const RULE: CauseRule = CauseRule {
           `redis-cli ping | grep -q PONG`.",
     predict,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: \
          [redis-cli, -a, other, ping]}}}",
         "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: \
          [redis-cli, -a, example, ping]}}}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Reports the first probe that cannot log in. A Redis with ACL users is not checked.
@@ -34,7 +34,7 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
         return Vec::new();
     }
 
-    let password = facts.known_setting("requirepass", "");
+    let password = facts.known_setting_or("requirepass", "");
     ["readinessProbe", "livenessProbe", "startupProbe"]
         .into_iter()
         .filter_map(|probe| explain(facts, probe, password))
@@ -50,7 +50,7 @@ fn explain(facts: &ManifestFacts<'_>, probe: &str, password: Option<&str>) -> Op
     let name = if facts.is_compose(&facts.redis.server) { "healthcheck" } else { probe };
     let effect = if needs_pong { "never passes" } else { "passes whatever state Redis is in" };
     Some(
-        facts.warn_at_field(
+        facts.blame_field(
             probe,
             format!("the {name} gets NOAUTH and {effect}: it has {wrong_login}"),
         ),
@@ -67,10 +67,10 @@ fn describe_wrong_login(
     let server = &facts.redis.server;
     let commands = facts.probe_commands(probe);
     // The first command calls a script if the probe runs in a shell.
-    let has_shell = commands.first()?.is_followed;
+    let has_shell = commands.first()?.calls_recorded_script;
     let redis_cli = commands.iter().find(|command| command.is_redis_cli())?;
     let sent_password = password_argument(redis_cli);
-    let environment = facts.set.environment(&facts.container(server)?);
+    let environment = facts.objects.environment(&facts.container(server)?);
 
     if let Some(argument) = sent_password
         && sent_password != password
@@ -90,7 +90,7 @@ fn describe_wrong_login(
     // A probe without a password still shows that the process runs, and is common. It is harmless
     // unless another Compose service waits for it.
     let has_auth_variable = environment.iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
-    if !has_auth_variable && facts.is_compose(server) && facts.object()?.is_awaited() {
+    if !has_auth_variable && facts.is_compose(server) && facts.redis_workload()?.is_awaited() {
         return Some("no password".to_owned());
     }
     None
@@ -107,7 +107,7 @@ fn password_argument(redis_cli: &ScriptCommand) -> Option<&str> {
 fn may_log_in(command: &ScriptCommand, password: &str) -> bool {
     let has_login =
         |word: &String| word == password || word.contains(['$', '@']) || word.contains("CLI_AUTH=");
-    command.is_given("AUTH") || command.arguments().iter().any(has_login)
+    command.contains_words("AUTH") || command.arguments().iter().any(has_login)
 }
 
 /// Describes the password argument, if it refers to a variable of the container and neither a shell
@@ -119,7 +119,7 @@ fn describe_unexpanded_variable(
 ) -> Option<String> {
     let container = facts.container(&facts.redis.server)?;
     let name = argument.strip_prefix('$')?.trim_matches(['$', '{', '}', '(', ')']);
-    if !facts.set.environment(&container).iter().any(|variable| variable.name == name) {
+    if !facts.objects.environment(&container).iter().any(|variable| variable.name == name) {
         return None;
     }
 

@@ -22,12 +22,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "container: {livenessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
         "container: {livenessProbe: {exec: {command: [redis-cli, ping]}}}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a restart or lost writes, if the liveness probe failed on the full volume.
@@ -39,14 +39,19 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let probe_failed = capacity.probe("liveness")?.passes == Some(false);
-    let restarted_or_lost_writes =
-        context.capacity_at_limit(CapacityLimit::Liveness).is_some() || context.shard().is_some();
+    let restarted_or_lost_writes = context.capacity_at_limit(CapacityLimit::Liveness).is_some()
+        || context.shard_with_lost_writes().is_some();
     if !probe_failed || !restarted_or_lost_writes {
         return None;
     }
 
     let why = "the liveness probe restarts Redis while its volume is full";
-    Some(context.explain(why).at(context.field("livenessProbe")).quote(capacity.reply.as_deref()))
+    Some(
+        context
+            .explain(why)
+            .at(context.place_of_field("livenessProbe"))
+            .quote(capacity.reply.as_deref()),
+    )
 }
 
 /// Warns if the liveness probe of a persistent Redis accepts only `PONG`.
@@ -56,13 +61,13 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let commands = facts.probe_commands("livenessProbe");
-    if commands.iter().any(|command| command.is_given("MISCONF")) {
+    if commands.iter().any(|command| command.contains_words("MISCONF")) {
         return None;
     }
 
     let why =
         "the liveness probe would restart Redis while its volume is full: it accepts only PONG";
-    Some(facts.warn_at_field("livenessProbe", why))
+    Some(facts.blame_field("livenessProbe", why))
 }
 
 /// Replaces the probe's command with a `ping` that accepts any answer.

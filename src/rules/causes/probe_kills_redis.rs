@@ -27,16 +27,16 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // With this cause, only a run can show whether Redis keeps its data at these events.
-    doubts: Event::ALL,
+    doubtful_events: Event::ALL,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [sh, -c, \
          'redis-cli ping | grep PONG']}}}",
         "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [redis-cli, \
          ping]}}}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The assumed size of the data if Redis has no memory limit.
@@ -56,7 +56,7 @@ const SIGTERM_EXIT: i32 = 143;
 /// Explains a full data set that takes too long to load, or else a restart that a probe has caused.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if let Some(capacity) = context.capacity_at_limit(CapacityLimit::LoadingTime)
-        && let Some(probe) = capacity.probe_against_loading()
+        && let Some(probe) = capacity.probe_that_may_interrupt_loading()
     {
         return Some(explain_loading_time(context, &probe.kind));
     }
@@ -73,7 +73,7 @@ fn explain_loading_time(context: &SymptomContext<'_>, probe: &str) -> Explanatio
     let verb = if kill_warning.is_some() { "kills" } else { "may kill" };
     let explanation = context
         .explain(format!("the {probe} probe {verb} Redis while it loads a full data set"))
-        .at(context.field(&format!("{probe}Probe")))
+        .at(context.place_of_field(&format!("{probe}Probe")))
         .quote(kill_warning.map(|kill_warning| kill_warning.message.as_str()))
         .predicted_if(kill_warning.is_none());
     advise_startup_probe(context, explanation, probe)
@@ -87,7 +87,7 @@ fn explain_restart(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     // With any other exit code the process failed by itself.
-    let member = context.member()?;
+    let member = context.affected_member()?;
     if !matches!(member.last_exit, None | Some((_, 0 | SIGKILL_EXIT | SIGTERM_EXIT))) {
         return None;
     }
@@ -104,7 +104,7 @@ fn explain_restart(context: &SymptomContext<'_>) -> Option<Explanation> {
     let when = if was_loading { " while it loads its data" } else { "" };
     let mut explanation = context
         .explain(format!("the {probe} probe kills {program}{when}"))
-        .at(context.field(&format!("{probe}Probe")))
+        .at(context.place_of_field(&format!("{probe}Probe")))
         .quote(warning.message.as_str());
     if was_loading {
         return Some(advise_startup_probe(context, explanation, probe));
@@ -127,7 +127,7 @@ fn advise_startup_probe(
         if probe == "startup" { FixKind::LongerStartupProbe } else { FixKind::NewStartupProbe };
     let explanation = explanation.fixed_by(fix_kind);
 
-    match context.field("startupProbe") {
+    match context.place_of_field("startupProbe") {
         Some(_) if probe == "startup" => explanation
             .fix("Raise the `failureThreshold` of the startup probe to cover the loading time."),
         Some(_) => explanation.fix("Let the startup probe pass only when Redis answers `PONG`."),
@@ -145,7 +145,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let startup_probe_may_wait = facts.field_value("startupProbe").is_some()
         && facts.needs_pong("startupProbe") != Some(false);
     let allowed_seconds = seconds_until_kill(liveness);
-    let max_data_bytes = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set));
+    let max_data_bytes =
+        facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.objects));
     let loading_seconds = max_data_bytes.unwrap_or(ASSUMED_DATA_BYTES) / LOADED_BYTES_PER_SECOND;
     if startup_probe_may_wait || allowed_seconds >= loading_seconds {
         return None;
@@ -159,8 +160,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         "the liveness probe may kill Redis while it loads: it allows {allowed_seconds} s for \
          {amount}"
     );
-    let explanation = facts.warn_at_field("livenessProbe", why).fixed_by(FixKind::NewStartupProbe);
-    Some(explanation.hint_if(max_data_bytes.is_none()))
+    let explanation = facts.blame_field("livenessProbe", why).fixed_by(FixKind::NewStartupProbe);
+    Some(explanation.only_hint_if(max_data_bytes.is_none()))
 }
 
 /// Returns how long a probe may fail after the start before the kubelet kills the container.

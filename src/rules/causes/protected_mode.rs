@@ -19,11 +19,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: protected-mode yes",
         "redis.conf: |\n  protected-mode yes\n  requirepass example",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a server that refused a connection because of protected mode.
@@ -32,7 +32,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let is_sentinel = context.member().is_some_and(|member| member.is_sentinel);
+    let is_sentinel = context.affected_member().is_some_and(|member| member.is_sentinel);
     let program = if is_sentinel { "Sentinel" } else { "Redis" };
     let why = format!("{program} serves no other pod: it is in protected mode and has no password");
     let cause_with_advice =
@@ -42,7 +42,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         Explanation { reported_cause: Some(cause_with_advice), ..context.explain(why).at(place) };
 
     // ACL users replace `requirepass`.
-    let has_users = ["aclfile", "user"].iter().any(|name| context.setting(name).is_some());
+    let has_users = ["aclfile", "user"].iter().any(|name| context.place_of_setting(name).is_some());
     if has_users {
         return Some(explanation.fix("Give the ACL user `default` a password."));
     }
@@ -51,7 +51,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 /// Warns if the manifests set `protected-mode yes` without a password.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    if facts.known_setting("protected-mode", "no")? != "yes" || facts.has_login() {
+    if facts.known_setting_or("protected-mode", "no")? != "yes" || facts.has_login() {
         return None;
     }
 
@@ -63,5 +63,5 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let why = "Redis would serve no other pod: it is in protected mode and has no password";
-    Some(facts.warn_at_setting("protected-mode", why).fails(facts.start_source()))
+    Some(facts.blame_setting("protected-mode", why).mark_as_failure(facts.settings_source()))
 }

@@ -18,8 +18,8 @@ pub(super) const RULE: CauseRule = CauseRule {
                   out.",
     fix: "Check the probe's command, port and password.",
     confirm,
-    inspect: |facts, observation| Vec::from_iter(unhealthy_service(facts, observation)),
-    ..CauseRule::UNKNOWN
+    inspect: |facts, observation| Vec::from_iter(explain_unhealthy_service(facts, observation)),
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a pod that is not ready by quoting the kubelet's last Event about its readiness probe.
@@ -28,7 +28,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let member = context.member().filter(|member| member.answers())?;
+    let member = context.affected_member().filter(|member| member.answers())?;
     let warning = context.observation.warnings.iter().rfind(|warning| {
         warning.object == member.pod && warning.message.starts_with("Readiness probe")
     })?;
@@ -38,14 +38,14 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let containers = context.facts.workload(context.server())?.containers();
     let probe_count =
         containers.filter(|container| container.json["readinessProbe"].is_object()).count();
-    let place = if probe_count > 1 { None } else { context.field("readinessProbe") };
+    let place = if probe_count > 1 { None } else { context.place_of_field("readinessProbe") };
 
     let why = "the server answers, but a readiness probe of its pod fails";
     Some(context.explain(why).at(place).quote(warning.message.as_str()))
 }
 
 /// Reports a Compose service that works, but was unhealthy both before and after the event.
-fn unhealthy_service(
+fn explain_unhealthy_service(
     facts: &ManifestFacts<'_>,
     observation: &EventObservation,
 ) -> Option<Explanation> {
@@ -59,5 +59,5 @@ fn unhealthy_service(
 
     let server = facts.server_of(member);
     let why = "the server answers, but its healthcheck fails";
-    Some(Explanation::new(server, why).at(facts.field(server, "readinessProbe")))
+    Some(Explanation::new(server, why).at(facts.place_of_field(server, "readinessProbe")))
 }

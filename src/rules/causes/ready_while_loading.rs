@@ -27,12 +27,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "container: {readinessProbe: {exec: {command: [redis-cli, ping]}}}",
         "container: {readinessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Up to this `maxmemory`, the finding is only a hint.
@@ -54,7 +54,12 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let reason =
         if probe.is_some() { "its readiness probe passes" } else { "it has no readiness probe" };
     let why = format!("{route} sends clients to a Redis that still loads its data: {reason}");
-    Some(context.explain(why).at(context.field("readinessProbe")).fix(advice(context.facts)))
+    Some(
+        context
+            .explain(why)
+            .at(context.place_of_field("readinessProbe"))
+            .fix(advice(context.facts)),
+    )
 }
 
 /// Warns if a persistent Redis would count as ready while it loads.
@@ -71,19 +76,19 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     // Most probes have this flaw, and most data sets load at once.
     let is_large = facts.redis.maxmemory().flatten().is_some_and(|bytes| bytes > LARGE_DATA_BYTES);
-    Some(explanation.hint_if(!is_large))
+    Some(explanation.only_hint_if(!is_large))
 }
 
 /// Warns if another Compose service waits for a healthcheck that passes on any answer.
 fn check_healthcheck(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    if !facts.object()?.is_awaited() || facts.needs_pong("readinessProbe") != Some(false) {
+    if !facts.redis_workload()?.is_awaited() || facts.needs_pong("readinessProbe") != Some(false) {
         return None;
     }
 
     let why = "a service that waits for Redis would start while Redis still loads its data: the \
                healthcheck passes on any answer";
     let fix = "Let the healthcheck pass only on `PONG`: append `| grep -q PONG` to its command.";
-    Some(facts.warn_at_field("readinessProbe", why).fix(fix))
+    Some(facts.blame_field("readinessProbe", why).fix(fix))
 }
 
 /// Warns if Redis is behind a Service and no probe waits for `PONG`.
@@ -97,7 +102,7 @@ fn check_probes(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let why = "a Service would send clients to a Redis that still loads its data: no readiness \
                probe waits for PONG";
-    Some(facts.warn_at_field("readinessProbe", why).fix(advice(facts)))
+    Some(facts.blame_field("readinessProbe", why).fix(advice(facts)))
 }
 
 fn may_wait_for_pong(facts: &ManifestFacts<'_>, probe: &str) -> bool {

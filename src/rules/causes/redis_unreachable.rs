@@ -18,20 +18,23 @@ pub(super) const RULE: CauseRule = CauseRule {
     explanation: "A pod gets a new address each time it is replaced. Without a Service that \
                   selects it at the port of Redis, only the containers of its own pod can find it.",
     fix: "Add a Service that selects the pod, with the port of Redis.",
-    explain_end,
+    explain_loose_end,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some(["service: {selector: {app: other}}", "service: {clusterIP: None, ports: []}"]),
-    ..CauseRule::UNKNOWN
+    bad_and_good_example: Some([
+        "service: {selector: {app: other}}",
+        "service: {clusterIP: None, ports: []}",
+    ]),
+    ..CauseRule::FALLBACK
 };
 
 /// Reports a Redis to which no Service leads, and blames the Service that seems meant for it, if
 /// there is one.
-fn explain_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
+fn explain_loose_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
     let LooseEnd::NoService { meant: intended_service, is_needed } = loose_end else { return None };
 
     // The finding about a client's wrong address says more. Sentinels give their clients the pod's
     // own address, which needs no Service.
-    if has_client_with_wrong_address(facts) || facts.is_watched() {
+    if has_client_with_wrong_address(facts) || facts.is_watched_by_sentinels() {
         return None;
     }
 
@@ -40,11 +43,16 @@ fn explain_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Ex
         None => {
             // A Service is not needed if the manifests have other programs, and none of them seems
             // to use Redis. A bare Pod is usually an experiment.
-            let is_hint = !is_needed || facts.object()?.kind() == "Pod";
-            facts.warn("nothing can reach Redis: no Service selects its pod").hint_if(is_hint)
+            let is_hint = !is_needed || facts.redis_workload()?.kind() == "Pod";
+            facts
+                .blame_redis("nothing can reach Redis: no Service selects its pod")
+                .only_hint_if(is_hint)
         }
     };
-    Some(explanation.rests_on(FactSource::inferred("no other manifests have a Service for it")))
+    Some(
+        explanation
+            .with_fact_source(FactSource::inferred("no other manifests have a Service for it")),
+    )
 }
 
 fn has_client_with_wrong_address(facts: &ManifestFacts<'_>) -> bool {
@@ -69,5 +77,5 @@ fn explain_wrong_service(facts: &ManifestFacts<'_>, service: &Object) -> Option<
     );
     let fix =
         "Give the Service the pod's labels as `selector`, and the port of Redis as `targetPort`.";
-    Some(facts.warn(why).at(service.place_of("/spec/selector")).fix(fix))
+    Some(facts.blame_redis(why).at(service.place_of("/spec/selector")).fix(fix))
 }

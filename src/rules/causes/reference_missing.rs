@@ -19,17 +19,17 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
                   at its next start.",
     fix: "Add the object or the key, or correct the reference. If something else creates it, \
           accept the finding.",
-    explain_end,
+    explain_loose_end,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "container: {envFrom: [{configMapRef: {name: redis-settings}}]}",
         "container: {envFrom: [{configMapRef: {name: redis-settings, optional: true}}]}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Names the missing object or key, and suggests a similar name if the manifests have one.
-fn explain_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
+fn explain_loose_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Explanation> {
     let LooseEnd::Missing { reference, similar } = loose_end else { return None };
 
     let key = reference.entry.as_ref().map(|key| format!("the key {key} of ")).unwrap_or_default();
@@ -40,5 +40,5 @@ fn explain_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Option<Ex
     );
 
     let source = FactSource::inferred("nothing else creates it");
-    Some(facts.warn(why).at(reference.place.clone()).fails(source))
+    Some(facts.blame_redis(why).at(reference.place.clone()).mark_as_failure(source))
 }

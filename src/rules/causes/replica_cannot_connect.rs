@@ -21,11 +21,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Point `replicaof` at the master's port and at a stable name, such as the pod's name in \
           a headless Service.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// How many of a replica's latest errors are searched for a refused login.
-const RECENT_ERRORS: usize = 5;
+const MAX_RECENT_ERRORS: usize = 5;
 
 /// Explains a replica whose link is down, with a stale address or an error from its log.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
@@ -33,7 +33,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let replica = context.member()?.redis()?;
+    let replica = context.affected_member()?.redis()?;
     if replica.link_up {
         return None;
     }
@@ -53,7 +53,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     } else {
         return None;
     };
-    Some(explanation.at(context.replicaof()).quote(error_line))
+    Some(explanation.at(context.place_of_replicaof()).quote(error_line))
 }
 
 /// Whether a pod had this IP address during the run, and none had it when the symptom was seen.
@@ -77,7 +77,7 @@ pub(in crate::rules) fn last_replication_error<'a>(
     let recent_errors = newest_first
         .take_while(|line| !Logged::InSync.is_in(line))
         .filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line))
-        .take(RECENT_ERRORS);
+        .take(MAX_RECENT_ERRORS);
 
     // `false` sorts first, so a refused login wins. Among errors of one kind, the newest wins.
     recent_errors.min_by_key(|line| !Logged::LoginRefused.is_in(line))

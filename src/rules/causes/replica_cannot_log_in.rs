@@ -26,13 +26,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  requirepass \
          example\n  masterauth example",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The names of the setting with which a replica logs in.
@@ -60,9 +60,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
             .explain("a replica cannot log in: its master has a password and it has no masterauth")
     };
     let place = context
-        .setting("masterauth")
-        .or_else(|| context.setting("requirepass"))
-        .or_else(|| context.replicaof());
+        .place_of_setting("masterauth")
+        .or_else(|| context.place_of_setting("requirepass"))
+        .or_else(|| context.place_of_replicaof());
     Some(explanation.at(place).quote(error_line))
 }
 
@@ -72,12 +72,12 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
 /// Warns if a Redis that may be a replica has a password, but no `masterauth` anywhere.
 fn check_replicas(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    let may_be_replica = facts.redis.replicates || facts.is_watched();
+    let may_be_replica = facts.redis.replicates || facts.is_watched_by_sentinels();
     if !may_be_replica || facts.redis.password.is_none() {
         return None;
     }
 
-    let has_masterauth = !facts.known_setting("masterauth", "")?.is_empty();
+    let has_masterauth = !facts.known_setting_or("masterauth", "")?.is_empty();
     if has_masterauth || facts.may_set(&facts.redis.server, &LOGIN_SETTINGS) {
         return None;
     }
@@ -85,7 +85,7 @@ fn check_replicas(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let why = "a replica could not log in to its master: there is a password and no masterauth";
     let source =
         FactSource::inferred("the master has a password too, and nothing sets masterauth later");
-    Some(facts.warn_at_setting("requirepass", why).fails(source))
+    Some(facts.blame_setting("requirepass", why).mark_as_failure(source))
 }
 
 /// Warns if a start script sets `masterauth` only for pods that start as replicas. The first master
@@ -94,7 +94,7 @@ fn check_first_master(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let has_both_roles = facts.pod_count() > 1
         && facts.may_run(server, super::service_selects_replicas::reads_pod_name);
-    if !has_both_roles || facts.redis.password.is_none() || !facts.is_watched() {
+    if !has_both_roles || facts.redis.password.is_none() || !facts.is_watched_by_sentinels() {
         return None;
     }
 
@@ -110,7 +110,12 @@ fn check_first_master(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let place = commands_with(script, &LOGIN_SETTINGS).next()?.place.clone();
     let why = "the first master could not log in to its successor after a failover: only a pod \
                that starts as a replica gets masterauth";
-    Some(facts.warn(why).at(place).rests_on(FactSource::inferred("nothing sets masterauth later")))
+    Some(
+        facts
+            .blame_redis(why)
+            .at(place)
+            .with_fact_source(FactSource::inferred("nothing sets masterauth later")),
+    )
 }
 
 fn mentions_login(script: &Script) -> bool {
@@ -140,7 +145,7 @@ fn commands_with<'s>(
     script: &'s Script,
     settings: &'s [&str],
 ) -> impl Iterator<Item = &'s ScriptCommand> {
-    script.at_start().filter(|command| settings.iter().any(|name| command.is_given(name)))
+    script.at_start().filter(|command| settings.iter().any(|name| command.contains_words(name)))
 }
 
 /// Returns the `if` and `case` branches that mention one of these settings. `None` stands for the
@@ -153,11 +158,11 @@ fn branches_with(script: &Script, settings: &[&str]) -> BTreeSet<Option<usize>> 
 /// an argument.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    let lines = facts.lines(server);
+    let lines = facts.command_and_file_lines(server);
 
     // Prefer the line from which Redis really gets its password, because another mounted script may
     // start a Redis of its own.
-    let effective_place = ManifestFacts::setting(server, "requirepass");
+    let effective_place = ManifestFacts::place_of_setting(server, "requirepass");
     let (password_line, password_place) = lines
         .iter()
         .filter(|(line, _)| line.contains("requirepass "))

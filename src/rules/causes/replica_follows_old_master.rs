@@ -20,7 +20,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: start_script::ADVICE,
     confirm,
     repair: Some(start_script::follow_sentinels),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains Sentinels that miss a replica, if that replica follows a former master.
@@ -45,8 +45,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
             "{} follows {}, which is a replica itself, so the Sentinels do not know it",
             replica.pod, followed_replica.pod
         );
-        let place = context.facts.mention(server, &["replicaof", "slaveof"]);
-        return Some(Explanation::new(server, why).at(place).with_roles(view));
+        let place = context.facts.line_mentioning(server, &["replicaof", "slaveof"]);
+        return Some(Explanation::new(server, why).at(place).with_member_states(view));
     }
     None
 }

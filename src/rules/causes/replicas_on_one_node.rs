@@ -16,23 +16,23 @@ pub(super) const RULE: CauseRule = CauseRule {
           selects the Redis pods.",
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npod: {topologySpreadConstraints: \
          [{maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, \
          labelSelector: {matchLabels: {app: redis}}}]}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Warns if Redis has replicas, and its pod template has no rule that spreads the pods over nodes.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = facts.workload(&facts.redis.server)?;
-    let is_spread = workload.object.at(workload.template).is_some_and(selector::is_spread);
+    let is_spread = workload.object.at(workload.template).is_some_and(selector::spreads_its_pods);
     if !facts.is_replicated() || is_spread || facts.is_cluster_without_replicas() {
         return None;
     }
 
     let why = "the loss of one node may take the master and its replicas: nothing spreads the pods";
-    Some(facts.warn_at_field("affinity", why))
+    Some(facts.blame_field("affinity", why))
 }

@@ -15,7 +15,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   Redis, for example, writes files that the older one cannot read.",
     fix: "Take a backup before the rollout, and restore it if you roll back.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a failed rollback, and points at the image if the upgrade changed it.
@@ -32,5 +32,5 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if old_image == new_image {
         return Some(explanation);
     }
-    Some(explanation.at(context.facts.field(context.new_server(), "image")))
+    Some(explanation.at(context.facts.place_of_field(context.new_server(), "image")))
 }

@@ -16,7 +16,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Let the new pod become ready while the old one runs, or end the old one first: \
           `Recreate` for a Deployment.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a stuck rollout with the reason that the run recorded.
@@ -26,5 +26,5 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let reason = context.observation.stuck_rollout.as_ref()?;
-    Some(context.explain(reason).at(context.field("readinessProbe")))
+    Some(context.explain(reason).at(context.place_of_field("readinessProbe")))
 }

@@ -21,17 +21,17 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // The risk depends on timing or on the scheduler, so a passing rollout does not refute it.
-    race: |facts| Some(check(facts)?.for_event(Event::Rollout)),
+    timing_risk: |facts| Some(check(facts)?.for_event(Event::Rollout)),
     // With this cause, only a run can show whether Redis keeps its data at these events.
-    doubts: &[Event::Rollout],
+    doubtful_events: &[Event::Rollout],
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru",
         "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru\nclaim: {accessModes: \
          [ReadWriteMany]}",
     ]),
     repair: Some(|facts, _| Some(vec![facts.set_recreate_strategy()?])),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a stuck rollout of a Deployment with a `Multi-Attach` error.
@@ -53,14 +53,14 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let why = "the new pod cannot have the volume before the old one has ended";
-    Some(context.explain(why).about(object, "/spec/strategy").quote(message.as_str()))
+    Some(context.explain(why).blame_object(object, "/spec/strategy").quote(message.as_str()))
 }
 
 /// Warns if a rollout needs the claim in two pods at once, and the claim is not `ReadWriteMany`.
 pub(super) fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let Volume::Claim { name, object: Some(claim) } = &facts.redis.data.volume else { return None };
-    let object = facts.object()?;
-    let access_modes = list(&facts.set.get(claim)?.json, "/spec/accessModes");
+    let object = facts.redis_workload()?;
+    let access_modes = list(&facts.objects.get(claim)?.json, "/spec/accessModes");
 
     let can_share_claim = access_modes.iter().any(|mode| *mode == "ReadWriteMany");
     let may_stop_old_pod = object
@@ -83,12 +83,12 @@ pub(super) fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
          the new one is ready"
     );
     let source = FactSource::inferred("the new pod may get another node");
-    Some(facts.warn(why).at(object.place_of("/spec/strategy")).rests_on(source))
+    Some(facts.blame_redis(why).at(object.place_of("/spec/strategy")).with_fact_source(source))
 }
 
 /// Whether Redis runs in a Deployment whose rollout starts a new pod before it stops an old one.
 pub(super) fn starts_new_pod_first(facts: &ManifestFacts<'_>) -> bool {
-    let Some(object) = facts.object() else { return false };
+    let Some(object) = facts.redis_workload() else { return false };
     if object.kind() != "Deployment" || object.is_of_compose() {
         return false;
     }

@@ -29,7 +29,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     predict,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, '[ \
          $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.redis 6379; exec redis-server $@']}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, 'exec \
@@ -37,7 +37,7 @@ pub(super) const RULE: CauseRule = CauseRule {
          m)']}",
     ]),
     repair: Some(start_script::follow_sentinels),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The commands that ask a Sentinel for the master.
@@ -64,9 +64,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if view.topology() == RedisTopology::Cluster {
         let why =
             format!("the masters {pod_list} claim some slots more than once, so the data is split");
-        let place = context.setting("cluster-enabled");
+        let place = context.place_of_setting("cluster-enabled");
         // The rule's usual fix does not apply here, and an empty one gives no advice.
-        return Some(context.explain(why).at(place).with_roles(view).fix(""));
+        return Some(context.explain(why).at(place).with_member_states(view).fix(""));
     }
 
     let (extra_master, _) =
@@ -83,14 +83,20 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     );
 
     let server = context.facts.server_of(extra_master);
-    let place = context.facts.mention(server, &["replicaof", "slaveof"]);
+    let place = context.facts.line_mentioning(server, &["replicaof", "slaveof"]);
     let fix = format!("{} The Redis that becomes a replica loses its data.", RULE.fix);
-    Some(Explanation::new(server, why).fix(fix).at(place).with_roles(view).endangers_data())
+    Some(
+        Explanation::new(server, why)
+            .fix(fix)
+            .at(place)
+            .with_member_states(view)
+            .fix_endangers_data(),
+    )
 }
 
 /// Counts the Sentinel monitors that report this Redis as their master.
 fn count_monitors(view: &HealthView, master: &Member) -> usize {
-    view.monitors().filter(|(_, monitor)| monitor.names(master)).count()
+    view.monitors().filter(|(_, monitor)| monitor.points_to(master)).count()
 }
 
 /// Warns if the pods choose their roles without asking the Sentinels. A run may miss this flaw,
@@ -107,8 +113,8 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
 
     let why = "the first master would start as master again after a failover: nothing asks the \
                Sentinels at the start";
-    let place = facts.mention(server, &["replicaof", "slaveof"]);
-    vec![facts.warn(why).at(place).for_event(Event::Failover)]
+    let place = facts.line_mentioning(server, &["replicaof", "slaveof"]);
+    vec![facts.blame_redis(why).at(place).for_event(Event::Failover)]
 }
 
 /// Whether the command queries a Sentinel. Merely waiting for its port does not count.
@@ -124,5 +130,5 @@ pub(super) fn queries_sentinel(command: &ScriptCommand) -> bool {
         || command.arguments().iter().any(|word| word.starts_with("-z"));
 
     let talks_to_sentinel = (has_sentinel_address || has_sentinel_port) && !only_waits;
-    talks_to_sentinel || SENTINEL_QUERIES.iter().any(|query| command.is_given(query))
+    talks_to_sentinel || SENTINEL_QUERIES.iter().any(|query| command.contains_words(query))
 }

@@ -29,13 +29,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
         "sentinel.conf: |\n  sentinel monitor m 10.0.0.1 6379 2\n  sentinel auth-pass m \
          example\nredis.conf: requirepass example",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// A login of a Sentinel that seems to have failed.
@@ -85,14 +85,14 @@ fn explain_monitor(
             ("has another password", sentinel_password.place.clone())
         }
         None if option == "auth-pass" && !facts.may_set(server, &[option]) => {
-            ("is missing", facts.monitor_line(server)?)
+            ("is missing", facts.place_of_monitor_line(server)?)
         }
         None => return None,
     };
 
     let why = format!("the Sentinels cannot log in to {peer_name}: `sentinel {option}` {problem}");
     let fix = format!("Set `sentinel {option}` to the password of {peer_name}.");
-    Some(Explanation::new(server, why).at(place).with_roles(context.view()).fix(fix))
+    Some(Explanation::new(server, why).at(place).with_member_states(context.view()).fix(fix))
 }
 
 /// Infers from a Sentinel's report which of its logins failed, if any.
@@ -124,7 +124,7 @@ fn monitored_master<'a>(
         let server = context.facts.server_of(master);
         let is_behind_service =
             server.services.iter().any(|service| service.key.name == service_name);
-        if monitor.names(master) || is_behind_service {
+        if monitor.points_to(master) || is_behind_service {
             return Some(server);
         }
     }
@@ -142,8 +142,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let why = "the Sentinels could not log in to the master: `sentinel auth-pass` is missing";
     let explanation =
-        Explanation::new(&sentinel.server, why).at(facts.monitor_line(&sentinel.server));
-    Some(explanation.fails(FactSource::inferred("nothing sets it later")))
+        Explanation::new(&sentinel.server, why).at(facts.place_of_monitor_line(&sentinel.server));
+    Some(explanation.mark_as_failure(FactSource::inferred("nothing sets it later")))
 }
 
 fn may_have_auth_pass(facts: &ManifestFacts<'_>, server: &Server) -> bool {
@@ -158,13 +158,13 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 
     // Both configs must be in one manifest file, so that the password, or a placeholder for it,
     // means the same in each.
-    let redis_lines = facts.lines(&facts.redis.server);
+    let redis_lines = facts.command_and_file_lines(&facts.redis.server);
     let password = redis_lines
         .iter()
         .filter(|(_, place)| place.file == monitor_place.file)
         .find_map(|(line, _)| line.strip_prefix("requirepass "))?;
 
-    let sentinel_lines = facts.lines(&sentinel.server);
+    let sentinel_lines = facts.command_and_file_lines(&sentinel.server);
     let (monitor_line, _) =
         sentinel_lines.iter().find(|(line, _)| line.starts_with("sentinel monitor"))?;
     let master_name = monitor_line.split_whitespace().nth(2)?;

@@ -30,13 +30,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m redis-0.redis 6379 2",
         "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m redis-0.redis \
          6379 2",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Programs that contact no other host and change no line of a file.
@@ -53,7 +53,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
     let crash =
         super::container_does_not_start::explain_logged_crash(context, Logged::UnresolvedMaster)?;
-    match context.facts.mention(server, &["resolve-hostnames no"]) {
+    match context.facts.line_mentioning(server, &["resolve-hostnames no"]) {
         Some(place) => Some(crash.at(place).fix("Set `sentinel resolve-hostnames yes`.")),
         None => Some(crash),
     }
@@ -77,7 +77,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     );
     // The less certain of two sources is the greater one.
     let source = config_source.max(ManifestFacts::image_source(server));
-    Some(Explanation::new(server, why).at(monitor.place.clone()).fails(source))
+    Some(Explanation::new(server, why).at(monitor.place.clone()).mark_as_failure(source))
 }
 
 /// Whether the newest version that the image may have is 6.2 or later.
@@ -119,7 +119,7 @@ fn unknown_lines_may_resolve(facts: &ManifestFacts<'_>, server: &Server) -> bool
 
     let environment = facts
         .container(server)
-        .map(|container| facts.set.environment(&container))
+        .map(|container| facts.objects.environment(&container))
         .unwrap_or_default();
     let has_external_variable =
         environment.iter().any(|variable| variable.value.is_none() && variable.source.is_some());
@@ -139,9 +139,12 @@ fn is_harmless(command: &ScriptCommand) -> bool {
         return !may_edit_in_place;
     }
 
-    let is_server =
-        ["-server", "-sentinel"].iter().any(|suffix| products::is_redis_with(program, suffix));
-    is_server || command.is_followed || HARMLESS_PROGRAMS.split(' ').any(|name| name == program)
+    let is_server = ["-server", "-sentinel"]
+        .iter()
+        .any(|suffix| products::is_redis_with_suffix(program, suffix));
+    is_server
+        || command.calls_recorded_script
+        || HARMLESS_PROGRAMS.split(' ').any(|name| name == program)
 }
 
 /// Turns on `resolve-hostnames` in the Sentinel that the finding is about.

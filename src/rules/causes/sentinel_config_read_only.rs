@@ -23,13 +23,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nsentinel: {command: [redis-sentinel, \
          /conf/sentinel.conf]}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Where the repair puts a writable copy of the config file.
@@ -49,8 +49,13 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         "Sentinel would not start: it must write to {path}, which a ConfigMap or Secret mounts \
          read-only"
     );
-    let place = facts.field(server, "args").or_else(|| facts.field(server, "command"));
-    Some(Explanation::new(server, why).at(place).fails(ManifestFacts::image_source(server)))
+    let place =
+        facts.place_of_field(server, "args").or_else(|| facts.place_of_field(server, "command"));
+    Some(
+        Explanation::new(server, why)
+            .at(place)
+            .mark_as_failure(ManifestFacts::image_source(server)),
+    )
 }
 
 /// Copies the config file when the container starts, and runs Sentinel from the copy.
@@ -97,7 +102,7 @@ fn find_read_only_config<'a>(facts: &ManifestFacts<'a>) -> Option<(&'a Server, &
 
         let Some(path) = server.config.files.first() else { continue };
         let Some(container) = facts.container(server) else { continue };
-        if facts.set.mounted_files(&container).iter().any(|file| file.path == *path) {
+        if facts.objects.mounted_files(&container).iter().any(|file| file.path == *path) {
             return Some((server, path.as_str()));
         }
     }

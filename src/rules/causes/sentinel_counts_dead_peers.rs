@@ -37,13 +37,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     inspect,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
         "sentinel.conf: |\n  sentinel myid ID-FROM-THE-POD-NAME\n  sentinel monitor m 10.0.0.1 \
          6379 2",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// A shell expression that derives a Sentinel id from the pod's name.
@@ -79,7 +79,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         monitor.other_sentinels + 1,
         context.voter_count()
     );
-    Some(explain(context.facts, sentinel, why).quote(lost_election_line).with_roles(view))
+    Some(explain(context.facts, sentinel, why).quote(lost_election_line).with_member_states(view))
 }
 
 fn explain_wrong_count(context: &SymptomContext<'_>) -> Option<Explanation> {
@@ -129,7 +129,8 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
 /// Blames the Sentinel's `myid` line, or else its `sentinel monitor` line.
 fn explain(facts: &ManifestFacts<'_>, sentinel: &Member, why: String) -> Explanation {
     let server = facts.server_of(sentinel);
-    let place = facts.mention(server, &["myid"]).or_else(|| facts.monitor_line(server));
+    let place =
+        facts.line_mentioning(server, &["myid"]).or_else(|| facts.place_of_monitor_line(server));
     Explanation::new(server, why).at(place)
 }
 
@@ -140,7 +141,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let server = &sentinel.server;
     let why = "a replaced Sentinel may get a new id, and the others would still count the old one";
-    Some(Explanation::new(server, why).at(facts.monitor_line(server)))
+    Some(Explanation::new(server, why).at(facts.place_of_monitor_line(server)))
 }
 
 /// Whether this Sentinel runs in the pods of Redis, and its old id stays behind when its pod is
@@ -177,7 +178,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         .sentinels()
         .into_iter()
         .find(|sentinel| sentinel.server.id.workload.kind == "StatefulSet")?;
-    let lines = facts.lines(&sentinel.server);
+    let lines = facts.command_and_file_lines(&sentinel.server);
 
     if let Some(edit) = add_id_to_here_document(&lines) {
         return Some(vec![edit]);

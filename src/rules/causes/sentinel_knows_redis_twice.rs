@@ -36,7 +36,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     predict,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m redis-0.redis \
          6379 2",
         "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel announce-hostnames yes\n  \
@@ -44,7 +44,7 @@ pub(super) const RULE: CauseRule = CauseRule {
          --replica-announce-ip $HOSTNAME.redis']}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a missing master or a failed election, if a Redis that a Sentinel listed twice now
@@ -70,8 +70,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
              follow itself"
         )
     };
-    let place = context.facts.monitor_line(context.facts.server_of(sentinel));
-    Some(Explanation::new(context.facts.server_of(replica), why).at(place).with_roles(view))
+    let place = context.facts.place_of_monitor_line(context.facts.server_of(sentinel));
+    Some(Explanation::new(context.facts.server_of(replica), why).at(place).with_member_states(view))
 }
 
 fn find_replica_of_itself(view: &HealthView) -> Option<&Member> {
@@ -97,7 +97,7 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
          its address",
         monitor.host
     );
-    vec![facts.warn(why).at(monitor.place.clone()).for_event(Event::Failover)]
+    vec![facts.blame_redis(why).at(monitor.place.clone()).for_event(Event::Failover)]
 }
 
 /// Makes both Redis and Sentinel announce host names.
@@ -130,6 +130,6 @@ fn find_monitor_by_name<'a>(facts: &ManifestFacts<'a>) -> Option<(&'a Server, &'
 }
 
 fn announces_ip_address(facts: &ManifestFacts<'_>) -> bool {
-    facts.known_setting("replica-announce-ip", "") == Some("")
+    facts.known_setting_or("replica-announce-ip", "") == Some("")
         && !facts.may_set(&facts.redis.server, &["replica-announce-ip", "slave-announce-ip"])
 }

@@ -31,11 +31,11 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m primary 6379 2",
         "sentinel.conf: sentinel monitor m redis 6379 2",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a problem of the Sentinels with the first wrong address that one of them reports.
@@ -53,8 +53,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         };
 
         let server = context.facts.server_of(sentinel);
-        let place = context.facts.monitor_line(server);
-        return Some(Explanation::new(server, why).at(place).with_roles(context.view()));
+        let place = context.facts.place_of_monitor_line(server);
+        return Some(Explanation::new(server, why).at(place).with_member_states(context.view()));
     }
     None
 }
@@ -85,7 +85,7 @@ fn describe_wrong_address(
     if !context.has_problem(&[ProblemKind::SentinelWithoutMaster]) {
         return None;
     }
-    if view.names_a_replica(monitor) {
+    if view.reports_replica_as_master(monitor) {
         return Some("which is a replica");
     }
     if is_address_of_removed_pod(context, host) {
@@ -119,7 +119,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
             continue;
         }
 
-        let explanation = explain_unknown_master_host(facts.set, sentinel)
+        let explanation = explain_unknown_master_host(facts.objects, sentinel)
             .or_else(|| explain_loopback(facts, sentinel));
         if explanation.is_some() {
             return explanation;
@@ -140,7 +140,7 @@ fn explain_loopback(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Ex
     let container_count = workload.containers().filter(|container| !container.init).count();
     let is_alone = container_count == 1 && server.starts.len() == 1;
     let shares_network =
-        workload.object.shares_loopback() || facts.field(server, "hostNetwork").is_some();
+        workload.object.shares_loopback() || facts.place_of_field(server, "hostNetwork").is_some();
     let config_is_known = server.id.image.is_official() && !server.config.has_unknown_lines();
     if !is_alone || shares_network || !config_is_known {
         return None;
@@ -153,7 +153,10 @@ fn explain_loopback(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Ex
     let explanation = Explanation::new(server, why)
         .at(monitor.place.clone())
         .fix("Monitor the stable DNS name of the master.");
-    Some(explanation.rests_on(FactSource::inferred("nothing gives them another master later")))
+    Some(
+        explanation
+            .with_fact_source(FactSource::inferred("nothing gives them another master later")),
+    )
 }
 
 /// Reports a Sentinel that monitors a host name which the manifests do not provide.
@@ -176,7 +179,7 @@ pub(in crate::rules) fn explain_unknown_master_host(
     let explanation = Explanation::new(&sentinel.server, why)
         .at(monitor.place.clone())
         .fix("Monitor the stable DNS name of the master.");
-    Some(explanation.rests_on(FactSource::inferred("no other files deploy it")))
+    Some(explanation.with_fact_source(FactSource::inferred("no other files deploy it")))
 }
 
 /// Whether the host begins with `SERVICE` or `POD.SERVICE`.

@@ -18,7 +18,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   answers. After `redis-server &&`, it would start only when Redis has ended.",
     fix: "Run Sentinel in a container of its own.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a container in which Redis answers and its second server does not.
@@ -27,7 +27,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let redis = context.member().filter(|member| member.redis().is_some())?;
+    let redis = context.affected_member().filter(|member| member.redis().is_some())?;
     let members = context.view().members.iter();
     let mut in_same_container =
         members.filter(|member| member.uid == redis.uid && member.container == redis.container);
@@ -36,6 +36,6 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let why = "Sentinel does not start: it shares its container with Redis, and only Redis answers";
-    let place = context.facts.mention(context.server(), &["redis-sentinel ", "--sentinel"]);
+    let place = context.facts.line_mentioning(context.server(), &["redis-sentinel ", "--sentinel"]);
     Some(context.explain(why).at(place))
 }

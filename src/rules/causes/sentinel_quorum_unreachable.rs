@@ -28,12 +28,12 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 4",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The fewest Sentinels that still have a majority after one is lost.
@@ -97,17 +97,17 @@ fn explain_failed_failover(context: &SymptomContext<'_>) -> Option<Explanation> 
              {quorum} and a majority of {majority}"
         )
     };
-    let explanation = Explanation::new(server, why).with_roles(context.view());
+    let explanation = Explanation::new(server, why).with_member_states(context.view());
 
     // Blame the quorum if it is too high. Otherwise blame the number of Sentinels, and last their
     // placement.
     let quorum_is_too_high = voter_count >= majority || (quorum > total && total >= MIN_SENTINELS);
     if quorum_is_too_high {
         let fix = format!("Set the quorum to {majority}.");
-        return Some(explanation.at(facts.monitor_line(server)).fix(fix));
+        return Some(explanation.at(facts.place_of_monitor_line(server)).fix(fix));
     }
     if total < MIN_SENTINELS {
-        return Some(explanation.at(facts.workload_field(server, "/spec/replicas")));
+        return Some(explanation.at(facts.place_of_workload_field(server, "/spec/replicas")));
     }
 
     let on_master_node = count_sentinels_on_master_node(context)?;
@@ -116,7 +116,7 @@ fn explain_failed_failover(context: &SymptomContext<'_>) -> Option<Explanation> 
     }
     let why = format!("{}; {on_master_node} ran on the master's node", explanation.why);
     let fix = "Spread the Sentinels over nodes with a required `podAntiAffinity`.";
-    Some(Explanation { why, ..explanation }.at(facts.field(server, "affinity")).fix(fix))
+    Some(Explanation { why, ..explanation }.at(facts.place_of_field(server, "affinity")).fix(fix))
 }
 
 /// Counts the Sentinels that shared a node with the failed master before the event.
@@ -163,7 +163,12 @@ fn explain_quorum_above_total(
         format!("Set the quorum to {}.", majority_of(total))
     };
     let source = facts.scale_source(&sentinel.server);
-    Some(Explanation::new(&sentinel.server, why).at(monitor.place.clone()).fails(source).fix(fix))
+    Some(
+        Explanation::new(&sentinel.server, why)
+            .at(monitor.place.clone())
+            .mark_as_failure(source)
+            .fix(fix),
+    )
 }
 
 /// Warns if the quorum needs every Sentinel, although one is lost with the master's pod. Fewer than
@@ -199,7 +204,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if let [only] = sentinels.as_slice()
         && total < MIN_SENTINELS
     {
-        let workload = facts.set.get(&only.server.id.workload)?;
+        let workload = facts.objects.get(&only.server.id.workload)?;
         edits.push(Edit::set(workload, "/spec/replicas", MIN_SENTINELS));
     }
 

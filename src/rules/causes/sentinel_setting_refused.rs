@@ -31,16 +31,16 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: |\n  sentinel monitor m 10.0.0.1 6379 2\n  sentinel parallel-syncs other 1",
         "sentinel.conf: |\n  sentinel parallel-syncs m 1\n  sentinel monitor m 10.0.0.1 6379 2",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The options that Sentinel 7 takes in its config file, with their arguments.
-const FORMS: [(&str, &str); 24] = [
+const OPTION_FORMS: [(&str, &str); 24] = [
     ("monitor", "NAME HOST PORT QUORUM"),
     ("down-after-milliseconds", "MASTER MILLISECONDS"),
     ("failover-timeout", "MASTER MILLISECONDS"),
@@ -160,7 +160,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let why = format!("Sentinel would not start: {}", refused.reason());
     let explanation = Explanation::new(server, why).at(refused.setting.place.clone());
     let less_certain_source = line_source.max(version_source);
-    Some(explanation.fix(refused.advice()).fails(less_certain_source))
+    Some(explanation.fix(refused.advice()).mark_as_failure(less_certain_source))
 }
 
 /// Corrects a misspelt option or master name, if the intended one is known.
@@ -248,7 +248,10 @@ struct SourceLines {
 
 impl SourceLines {
     fn new(facts: &ManifestFacts<'_>, server: &Server) -> Self {
-        Self { lines: facts.lines(server), may_be_rewritten: may_rewrite_config(facts, server) }
+        Self {
+            lines: facts.command_and_file_lines(server),
+            may_be_rewritten: may_rewrite_config(facts, server),
+        }
     }
 
     /// Whether `sentinel WORDS…` is written literally.
@@ -291,8 +294,8 @@ fn find_mistake<'a>(words: &[String], masters: &[&'a str]) -> Option<LineMistake
     let (option, arguments) = words.split_first()?;
     // Valkey accepts both "primary" and "master".
     let option = option.to_lowercase().replace("primary", "master");
-    let Some((_, form)) = FORMS.into_iter().find(|(name, _)| *name == option) else {
-        let intended = FORMS
+    let Some((_, form)) = OPTION_FORMS.into_iter().find(|(name, _)| *name == option) else {
+        let intended = OPTION_FORMS
             .into_iter()
             .map(|(name, _)| name)
             .find(|name| strsim::damerau_levenshtein(name, &option) <= MAX_TYPO_DISTANCE);
@@ -309,7 +312,7 @@ fn find_mistake<'a>(words: &[String], masters: &[&'a str]) -> Option<LineMistake
     form.split(' ').zip(arguments).find_map(|(kind, value)| check_argument(kind, value, masters))
 }
 
-/// Validates one argument. `kind` is its word in [`FORMS`].
+/// Validates one argument. `kind` is its word in [`OPTION_FORMS`].
 fn check_argument<'a>(kind: &str, value: &str, masters: &[&'a str]) -> Option<LineMistake<'a>> {
     let expected = match kind {
         "MASTER" if !masters.contains(&value) => {

@@ -33,14 +33,14 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: |\n  sentinel myid 0123456789abcdef0123456789abcdef01234567\n  sentinel \
          monitor m 10.0.0.1 6379 2",
         "sentinel.conf: |\n  sentinel myid ID-FROM-THE-POD-NAME\n  sentinel monitor m 10.0.0.1 \
          6379 2",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The number of hexadecimal digits in a Sentinel's id.
@@ -59,13 +59,17 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
     let server = context.facts.server_of(sentinel);
     let why = "the Sentinels have the same id, so they do not see each other";
-    Some(Explanation::new(server, why).at(context.facts.mention(server, &["myid"])).quote(id_line))
+    Some(
+        Explanation::new(server, why)
+            .at(context.facts.line_mentioning(server, &["myid"]))
+            .quote(id_line),
+    )
 }
 
 /// Returns the Sentinel that misses its peers, or one that reports a replica as the master.
 fn affected_sentinel<'a>(context: &SymptomContext<'a>) -> Option<&'a Member> {
     if context.has_problem(&[ProblemKind::SentinelWithoutPeers]) {
-        return context.member();
+        return context.affected_member();
     }
 
     // The Sentinels may have run competing failovers before any fault. One of these problems is
@@ -74,7 +78,7 @@ fn affected_sentinel<'a>(context: &SymptomContext<'a>) -> Option<&'a Member> {
         return None;
     }
     let (sentinel, _) = context.monitors().find(|(_, monitor)| {
-        !monitor.is_on_loopback() && context.view().names_a_replica(monitor)
+        !monitor.is_on_loopback() && context.view().reports_replica_as_master(monitor)
     })?;
     Some(sentinel)
 }
@@ -98,7 +102,11 @@ fn peer_logged_same_id(context: &SymptomContext<'_>, sentinel: &Member, id_line:
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (server, place) = find_shared_id(facts)?;
     let why = "the Sentinels would not see each other: `sentinel myid` gives all the same id";
-    Some(Explanation::new(server, why).at(place).fails(ManifestFacts::image_source(server)))
+    Some(
+        Explanation::new(server, why)
+            .at(place)
+            .mark_as_failure(ManifestFacts::image_source(server)),
+    )
 }
 
 /// Removes the `sentinel myid` line.

@@ -23,11 +23,11 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "redis.conf: daemonize yes",
         "redis.conf: daemonize yes\ncontainer: {args: [/conf/redis.conf, --daemonize, 'no']}",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 const DAEMONIZES_BY_DEFAULT: bool = false;
@@ -35,13 +35,13 @@ const DAEMONIZES_BY_DEFAULT: bool = false;
 /// Explains a container that crash-loops with exit code 0.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
-    let exited_with_zero = matches!(context.member()?.last_exit, Some((_, 0)));
+    let exited_with_zero = matches!(context.affected_member()?.last_exit, Some((_, 0)));
     if !exited_with_zero || !context.server().config.is_on("daemonize", DAEMONIZES_BY_DEFAULT) {
         return None;
     }
 
     let why = "the container exits at once: `daemonize yes` puts its server in the background";
-    let explanation = context.explain(why).at(context.setting("daemonize"));
+    let explanation = context.explain(why).at(context.place_of_setting("daemonize"));
     Some(Explanation { evidence: vec![crash.text.clone()], ..explanation })
 }
 
@@ -51,8 +51,12 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         facts.own_servers().find(|server| daemonizes(server) && is_last_command(facts, server))?;
 
     let why = "the container would exit at once: `daemonize yes` puts its server in the background";
-    let place = ManifestFacts::setting(server, "daemonize");
-    Some(Explanation::new(server, why).at(place).fails(ManifestFacts::image_source(server)))
+    let place = ManifestFacts::place_of_setting(server, "daemonize");
+    Some(
+        Explanation::new(server, why)
+            .at(place)
+            .mark_as_failure(ManifestFacts::image_source(server)),
+    )
 }
 
 /// Whether the server certainly runs with `daemonize yes`. Vendors' images override the setting, so
@@ -73,6 +77,6 @@ fn is_last_command(facts: &ManifestFacts<'_>, server: &Server) -> bool {
 
     let starts_server = ["-server", "-sentinel"]
         .iter()
-        .any(|suffix| products::is_redis_with(last_command.program(), suffix));
+        .any(|suffix| products::is_redis_with_suffix(last_command.program(), suffix));
     server.starts.len() == 1 && starts_server
 }

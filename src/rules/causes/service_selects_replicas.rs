@@ -28,13 +28,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     predict,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "spec: {replicas: 3}\ncontainer: {args: [sh, -c, '[ $HOSTNAME = redis-0 ] || set -- \
          --replicaof redis-0.peers 6379; exec redis-server $@']}",
         "spec: {replicas: 3}\nredis.conf: replicaof redis-0.redis 6379",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Endings of the names of variables that identify a pod.
@@ -65,7 +65,12 @@ fn explain_refused_writes(
         "Service {service_name} leads to replicas, which answer the writes of {} with READONLY",
         application.unwrap_or("its clients")
     );
-    Some(context.explain(why).about(service, "/spec/selector").with_roles(context.view()))
+    Some(
+        context
+            .explain(why)
+            .blame_object(service, "/spec/selector")
+            .with_member_states(context.view()),
+    )
 }
 
 /// Warns about a Service that selects replicas. If Sentinels watch this Redis, it warns only if a
@@ -73,7 +78,7 @@ fn explain_refused_writes(
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let service = mixed_services(facts)
         .into_iter()
-        .find(|service| !facts.is_watched() || has_client(facts, service))?;
+        .find(|service| !facts.is_watched_by_sentinels() || has_client(facts, service))?;
     explain_mixed_service(facts, service)
 }
 
@@ -91,7 +96,7 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
         && let Some(explanation) = explain_mixed_service(facts, service)
     {
         let source = FactSource::inferred("clients write through it and do not ask the Sentinels");
-        return vec![explanation.rests_on(source)];
+        return vec![explanation.with_fact_source(source)];
     }
     Vec::new()
 }
@@ -105,7 +110,7 @@ fn clients_may_bypass_sentinels(facts: &ManifestFacts<'_>) -> bool {
         return false;
     }
 
-    facts.usage.connections.is_empty() && facts.roles.proxies(facts.set).is_empty()
+    facts.usage.connections.is_empty() && facts.roles.proxies(facts.objects).is_empty()
 }
 
 fn explain_mixed_service(facts: &ManifestFacts<'_>, service: &ServicePort) -> Option<Explanation> {
@@ -113,7 +118,7 @@ fn explain_mixed_service(facts: &ManifestFacts<'_>, service: &ServicePort) -> Op
         "Service {} selects the master and its replicas, which would answer writes with READONLY",
         service.key.name
     );
-    Some(facts.warn(why).about(facts.set.get(&service.key)?, "/spec/selector"))
+    Some(facts.blame_redis(why).blame_object(facts.objects.get(&service.key)?, "/spec/selector"))
 }
 
 /// Returns the Services for writers that lead to both the master and its replicas.
@@ -156,12 +161,12 @@ fn suggests_reads(word: &str) -> bool {
 /// Narrows the Service's selector to the first pod of the StatefulSet.
 fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     // With Sentinels the master moves, and no selector follows it.
-    let workload = facts.object()?;
+    let workload = facts.redis_workload()?;
     if workload.kind() != "StatefulSet" || !facts.roles.sentinels.is_empty() {
         return None;
     }
 
-    let mut services = facts.set.manifests.of_kind("Service");
+    let mut services = facts.objects.manifests.of_kind("Service");
     let service = services.find(|service| service.key().to_string() == finding.subject)?;
     let first_pod = format!("{}-0", workload.name());
     Some(vec![Edit::set(service, "/spec/selector/statefulset.kubernetes.io~1pod-name", first_pod)])

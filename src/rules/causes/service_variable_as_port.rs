@@ -27,13 +27,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "container: {args: [sh, -c, 'exec redis-server --port ${REDIS_PORT:-6379}']}",
         "container: {args: [sh, -c, 'exec redis-server --port ${REDIS_PORT:-6379}']}\npod: \
          {enableServiceLinks: false}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains a server that refused a config line with a `tcp://` URL.
@@ -76,7 +76,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         "Redis would refuse to start: Kubernetes sets {variable} to an address such as \
          tcp://10.0.0.1:6379"
     );
-    Some(facts.warn(why).at(port.place.clone()).fails(FactSource::Written))
+    Some(facts.blame_redis(why).at(port.place.clone()).mark_as_failure(FactSource::Written))
 }
 
 /// Returns the name of the variable in which Kubernetes puts the Service's URL.

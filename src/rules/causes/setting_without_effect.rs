@@ -16,7 +16,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   persistence, memory or replication.",
     fix: "Keep one value for the setting.",
     inspect,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// The settings to compare. Each has one value, which is a keyword or a number and never a secret.
@@ -88,7 +88,7 @@ fn find_ineffective_line<'s>(
 /// `image` field.
 fn is_image_default(facts: &ManifestFacts<'_>, server: &Server, setting: &Setting) -> bool {
     setting.place == server.id.place
-        || Some(&setting.place) == facts.field(server, "image").as_ref()
+        || Some(&setting.place) == facts.place_of_field(server, "image").as_ref()
 }
 
 /// Makes values comparable: a size such as `1gb` becomes bytes, and a keyword lower case.
@@ -102,7 +102,7 @@ fn normalize(value: &str) -> String {
 fn explain(server: &Server, name: &str, setting: &Setting, actual: &str) -> Explanation {
     let declared = setting.values.join(" ");
     let why = format!("`{name} {declared}` has no effect: Redis runs with `{name} {actual}`");
-    let explanation = Explanation::new(server, why).at(setting.place.clone()).endangers_data();
+    let explanation = Explanation::new(server, why).at(setting.place.clone()).fix_endangers_data();
 
     if name == "appendonly" && actual == "no" {
         let fix = "Run `CONFIG SET appendonly yes` first. Then remove what overrides the setting.";

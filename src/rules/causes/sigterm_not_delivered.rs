@@ -33,19 +33,19 @@ pub(super) const RULE: CauseRule = CauseRule {
     explain_sign,
     check,
     // With this cause, only a run can show whether Redis keeps its data at these events.
-    doubts: &[Event::ContainerTerminated, Event::Rollout],
+    doubtful_events: &[Event::ContainerTerminated, Event::Rollout],
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "container: {args: [sh, -c, 'echo start; redis-server']}",
         "container: {args: [sh, -c, 'echo start; exec redis-server']}",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that were lost in a graceful shutdown which ran out of its grace period.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let shard = context.restarted_shard()?;
+    let shard = context.shard_with_loss_at_restart()?;
     if shard.persistence.append_only || !context.observation.event?.spec().graceful {
         return None;
     }
@@ -61,7 +61,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     );
     let cause = Cause {
         text: super::grace_period_too_short::KILLED_BEFORE_SAVE.to_owned(),
-        place: context.field("command").or(explanation.place.clone()),
+        place: context.place_of_field("command").or(explanation.place.clone()),
     };
     Some(Explanation {
         reported_cause: Some(cause),
@@ -84,7 +84,11 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
          and its log shows no SIGTERM",
         sign.container_label()
     );
-    Some(sign.explain(facts, why).at(place_of_start(facts, server)).hint_if(!sign.is_of_redis()))
+    Some(
+        sign.explain(facts, why)
+            .at(place_of_start(facts, server))
+            .only_hint_if(!sign.is_of_redis()),
+    )
 }
 
 /// Returns a log line which shows that the server is not the container's first process. Returns
@@ -112,7 +116,7 @@ fn place_of_start(facts: &ManifestFacts<'_>, server: &Server) -> Option<Place> {
     if let Some((_, place)) = facts.start_line(server) {
         return Some(place);
     }
-    server.starts.first().cloned().or_else(|| facts.field(server, "command"))
+    server.starts.first().cloned().or_else(|| facts.place_of_field(server, "command"))
 }
 
 /// Warns if Redis depends on its snapshot at shutdown, and a shell stays its parent process.
@@ -130,13 +134,13 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let why = "a shell may keep SIGTERM from Redis, which would then be killed without saving";
-    Some(facts.warn(why).at(place_of_start(facts, server)))
+    Some(facts.blame_redis(why).at(place_of_start(facts, server)))
 }
 
 /// Puts `exec` before each command that starts Redis.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    let mut start_lines = facts.script_lines(server);
+    let mut start_lines = facts.start_lines_in_script(server);
     start_lines.extend(facts.start_line(server));
 
     let mut edits = Vec::new();

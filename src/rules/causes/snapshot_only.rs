@@ -20,14 +20,14 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     confirm,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some(["redis.conf: appendonly no", "redis.conf: save 60 1"]),
+    bad_and_good_example: Some(["redis.conf: appendonly no", "redis.conf: save 60 1"]),
     repair: Some(super::persistence_off::repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that were lost when Redis was killed before it could save.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    if context.restarted_shard()?.persistence.append_only {
+    if context.shard_with_loss_at_restart()?.persistence.append_only {
         return None;
     }
 
@@ -50,5 +50,5 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let why = "a kill would lose all writes since the last snapshot: appendonly is off";
-    Some(facts.warn_at_setting("appendonly", why).endangers_data())
+    Some(facts.blame_setting("appendonly", why).fix_endangers_data())
 }

@@ -21,7 +21,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Lower `min-replicas-max-lag`, or `cluster-node-timeout` in a Redis Cluster. Confirm \
           important writes with `WAIT`.",
     inspect,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Reports two masters that were writable for a while, if a setting limits that time.
@@ -34,7 +34,8 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
     let why =
         format!("two masters were writable at the same time (split brain), which {setting} limits");
     let is_hint = true;
-    let explanation =
-        blame_master_setting(facts, observation, setting, why).with_roles(view).hint_if(is_hint);
+    let explanation = blame_master_setting(facts, observation, setting, why)
+        .with_member_states(view)
+        .only_hint_if(is_hint);
     vec![Explanation { event: observation.event, ..explanation }]
 }

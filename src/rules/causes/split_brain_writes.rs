@@ -28,12 +28,12 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     inspect,
     check,
     // A change to healthy manifests that triggers the rule, and a similar one that does not.
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 1",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Whether the time for which an isolated master takes writes is limited.
@@ -46,7 +46,7 @@ pub(super) enum SplitBrainLimit {
 
 /// Explains writes that were lost while a replicated Redis had two masters.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let shard = context.shard()?;
+    let shard = context.shard_with_lost_writes()?;
     let had_two_masters =
         matches!(context.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. });
     let has_replicas = context.observation.before.view.replicas().next().is_some();
@@ -68,8 +68,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         .or_else(|| config.value("min-replicas-to-write"));
     if min_replicas.is_some_and(|count| count != "0") {
         let place = context
-            .setting("min-replicas-max-lag")
-            .or_else(|| context.setting("min-replicas-to-write"));
+            .place_of_setting("min-replicas-max-lag")
+            .or_else(|| context.place_of_setting("min-replicas-to-write"));
         let fix = "Shorten the window with a small, positive `min-replicas-max-lag`, or confirm \
                    writes with `WAIT`.";
         return Some(context.explain(why).at(place).fix(fix));
@@ -96,7 +96,7 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
     let why =
         format!("two masters were writable at the same time (split brain), and {setting} is 0");
     let explanation = blame_master_setting(facts, observation, setting, why);
-    let explanation = adapt_advice(facts, explanation).with_roles(view);
+    let explanation = adapt_advice(facts, explanation).with_member_states(view);
     vec![Explanation { event: observation.event, ..explanation }]
 }
 
@@ -144,13 +144,15 @@ pub(super) fn blame_master_setting(
 
 /// Warns if Sentinels can fail over a master that has no `min-replicas-to-write`.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
-    if !facts.is_watched() || facts.known_setting("min-replicas-to-write", "0")? != "0" {
+    if !facts.is_watched_by_sentinels()
+        || facts.known_setting_or("min-replicas-to-write", "0")? != "0"
+    {
         return None;
     }
 
     let why = "a master that is cut off would keep taking writes and drop them later: \
                min-replicas-to-write is 0";
-    Some(adapt_advice(facts, facts.warn_at_setting("min-replicas-to-write", why)))
+    Some(adapt_advice(facts, facts.blame_setting("min-replicas-to-write", why)))
 }
 
 /// Asks for a second replica if there is only one. With the usual fix alone, the new master would
@@ -168,5 +170,5 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if facts.replica_count() == Some(1) {
         return None;
     }
-    facts.configure("min-replicas-to-write", "1")
+    facts.set_redis_setting("min-replicas-to-write", "1")
 }

@@ -27,13 +27,13 @@ pub(super) const RULE: CauseRule = CauseRule {
           If that is this pod, wait until they have promoted a replica.",
     confirm,
     repair: Some(start_script::follow_sentinels),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains lost writes, if the polls of the run show the successor following the stale master.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // The symptom must be that a shard lost writes.
-    context.shard()?;
+    context.shard_with_lost_writes()?;
 
     let views: Vec<&HealthView> = context.later_views().collect();
     for (index, view) in views.iter().enumerate() {
@@ -53,8 +53,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
             "the promoted {} restarted as a replica of the stale master {}, so the data was split",
             successor.pod, stale.pod
         );
-        let place = context.facts.mention(server, &["replicaof", "slaveof"]);
-        return Some(Explanation::new(server, why).at(place).with_roles(after_restart));
+        let place = context.facts.line_mentioning(server, &["replicaof", "slaveof"]);
+        return Some(Explanation::new(server, why).at(place).with_member_states(after_restart));
     }
     None
 }
@@ -65,7 +65,7 @@ fn successor_and_stale_master(view: &HealthView) -> Option<(&Member, &Member)> {
         .monitors()
         .filter(|(_, monitor)| monitor.epoch > 0)
         .max_by_key(|(_, monitor)| monitor.epoch)?;
-    let (successor, _) = view.masters().find(|(master, _)| latest_monitor.names(master))?;
+    let (successor, _) = view.masters().find(|(master, _)| latest_monitor.points_to(master))?;
     let (stale, _) = view.masters().find(|(master, _)| master.pod != successor.pod)?;
     Some((successor, stale))
 }

@@ -27,7 +27,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Let its script try again until Redis answers.",
     confirm,
     check,
-    example: Some([
+    bad_and_good_example: Some([
         r#"more:
 - apiVersion: v1
   kind: Pod
@@ -54,7 +54,7 @@ pub(super) const RULE: CauseRule = CauseRule {
       command: [sh, -c, 'M=$(redis-cli -h redis role | sed -n 2p); [ "$M" ] || exit 1; echo "sentinel monitor m $M 6379 1" > /w/s.conf']"#,
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// How many lines from the end of the failed start's log the finding shows.
@@ -67,7 +67,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     };
     let failed_start = &context.observation.early_starts[start_index];
     let facts = context.facts;
-    let mut workloads = facts.set.manifests.workloads();
+    let mut workloads = facts.objects.manifests.workloads();
     let workload =
         workloads.find(|workload| workload.object.key().to_string() == failed_start.workload)?;
 
@@ -76,10 +76,10 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
          afterwards",
         failed_start.workload
     );
-    let redis_cli = facts.set.commands(&workload).into_iter().find(ScriptCommand::is_redis_cli);
+    let redis_cli = facts.objects.commands(&workload).into_iter().find(ScriptCommand::is_redis_cli);
     let explanation = facts
-        .warn(message)
-        .about(workload.object, &workload.pod_spec())
+        .blame_redis(message)
+        .blame_object(workload.object, &workload.pod_spec())
         .at(redis_cli.map(|command| command.place));
 
     let log_lines = &failed_start.log.lines;
@@ -88,7 +88,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         !workload.object.is_of_compose(),
         "`depends_on` does not hold it back long enough",
     );
-    Some(Explanation { evidence, ..explanation }.rests_on(source))
+    Some(Explanation { evidence, ..explanation }.with_fact_source(source))
 }
 
 /// Lets a Job wait for its nodes, or gives a Sentinel a default master.
@@ -124,7 +124,7 @@ fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Expl
     let master_query = init_script.start.iter().find(|command| command.is_redis_cli())?;
     let monitor_command = init_script.start.iter().find(|command| writes_monitor_line(command))?;
 
-    let lines = facts.lines(server);
+    let lines = facts.command_and_file_lines(server);
     let host_may_be_empty = monitor_command
         .variables
         .iter()
@@ -136,13 +136,13 @@ fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Expl
     let message = "Sentinel would not start before Redis is up: its init container asks for the \
                master once, and goes on without an answer";
     let source = FactSource::inferred("both are applied together");
-    Some(Explanation::new(server, message).at(master_query.place.clone()).rests_on(source))
+    Some(Explanation::new(server, message).at(master_query.place.clone()).with_fact_source(source))
 }
 
 /// Whether the command itself has the words `sentinel monitor`. The call of a script does not
 /// count, because the commands of that script are listed too.
 fn writes_monitor_line(command: &ScriptCommand) -> bool {
-    !command.is_followed && command.is_given("sentinel monitor")
+    !command.calls_recorded_script && command.contains_words("sentinel monitor")
 }
 
 /// Whether the command lets a script wait, or stop after an error.

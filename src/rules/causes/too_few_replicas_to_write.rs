@@ -20,26 +20,26 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Lower `min-replicas-to-write`, or run more replicas.",
     confirm,
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 3",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 1",
     ]),
     repair: Some(repair),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains writes that got `NOREPLICAS`.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let reply = context.write_error_with_code("NOREPLICAS")?;
     let message = "the master refuses writes: it has fewer replicas than min-replicas-to-write";
-    let place = context.setting("min-replicas-to-write");
-    Some(context.explain(message).at(place).quote(reply).with_roles(context.view()))
+    let place = context.place_of_setting("min-replicas-to-write");
+    Some(context.explain(message).at(place).quote(reply).with_member_states(context.view()))
 }
 
 /// Warns if the master requires more replicas than exist, or than remain after a failover.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let default = "0";
-    let required: u64 = facts.known_setting("min-replicas-to-write", default)?.parse().ok()?;
+    let required: u64 = facts.known_setting_or("min-replicas-to-write", default)?.parse().ok()?;
     if required == 0 {
         return None;
     }
@@ -52,17 +52,17 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         );
         return Some(
             facts
-                .warn_at_setting("min-replicas-to-write", message)
-                .fails(least_certain_source(facts)),
+                .blame_setting("min-replicas-to-write", message)
+                .mark_as_failure(least_certain_source(facts)),
         );
     }
 
-    if required == replicas && facts.is_watched() {
+    if required == replicas && facts.is_watched_by_sentinels() {
         let message = format!(
             "after a failover the master would refuse all writes until the old one returns: \
              min-replicas-to-write is {required} of {replicas} replicas"
         );
-        return Some(facts.warn_at_setting("min-replicas-to-write", message));
+        return Some(facts.blame_setting("min-replicas-to-write", message));
     }
     None
 }
@@ -71,11 +71,11 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 /// and that one of them is the master.
 fn least_certain_source(facts: &ManifestFacts<'_>) -> FactSource {
     // The setting has no effect if all pods are replicas of a master in other files.
-    let has_no_replicaof = facts.known_setting("replicaof", "") == Some("");
+    let has_no_replicaof = facts.known_setting_or("replicaof", "") == Some("");
     let master_source = FactSource::written_if(has_no_replicaof, "one of these pods is the master");
 
     // Of two sources, the greater one is the less certain.
-    facts.scale_source(&facts.redis.server).max(facts.start_source()).max(master_source)
+    facts.scale_source(&facts.redis.server).max(facts.settings_source()).max(master_source)
 }
 
 /// Lowers `min-replicas-to-write` to one less than the number of replicas.
@@ -85,5 +85,5 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if new_minimum == 0 {
         return None;
     }
-    facts.configure("min-replicas-to-write", &new_minimum.to_string())
+    facts.set_redis_setting("min-replicas-to-write", &new_minimum.to_string())
 }

@@ -12,11 +12,11 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
                   all of them.",
     fix: "Run three Sentinels on different nodes.",
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {replicas: 2}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Warns if the manifests ask for fewer than three Sentinel pods in total. Says nothing if the
@@ -34,5 +34,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         "the loss of one Sentinel would prevent a failover: the number of Sentinels is \
          {sentinel_count}"
     );
-    Some(Explanation::new(server, message).at(facts.workload_field(server, "/spec/replicas")))
+    Some(
+        Explanation::new(server, message)
+            .at(facts.place_of_workload_field(server, "/spec/replicas")),
+    )
 }

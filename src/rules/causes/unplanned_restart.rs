@@ -22,7 +22,7 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Read the log of its previous run. If it needs another pod or a DNS name, let its script \
           wait for that.",
     explain_sign,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Explains the restart with an OOM kill, a failed probe, or else the container's exit code.
@@ -33,25 +33,25 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
 
     let explanation = if exit_reason == "OOMKilled" {
         explain_restart(facts, sign, "it ran out of memory")
-            .at(sign.field(facts, "/resources/limits/memory"))
+            .at(sign.place_of_field(facts, "/resources/limits/memory"))
             .fix("Raise its memory limit.")
     } else if let Some(probe) = failed_probe {
         let fix = "Let the probe test only its own container, and not the master or another pod. \
                    Check the time that it allows.";
         explain_restart(facts, sign, &format!("its {probe} probe failed"))
-            .at(sign.field(facts, &format!("/{probe}Probe")))
+            .at(sign.place_of_field(facts, &format!("/{probe}Probe")))
             .fix(fix)
     } else {
         let is_failed_start_of_other_container =
             !sign.is_of_redis() && !sign.had_been_up(restarted);
         explain_restart(facts, sign, &format!("it exited with code {exit_code}"))
             .quote(last_line_of_failed_start(sign))
-            .hint_if(is_failed_start_of_other_container)
+            .only_hint_if(is_failed_start_of_other_container)
     };
 
     // The probe may have failed only because the test machine stalled.
     let has_machine_stalled = sign.observation.stall.is_some();
-    Some(explanation.hint_if(has_machine_stalled && failed_probe.is_some()))
+    Some(explanation.only_hint_if(has_machine_stalled && failed_probe.is_some()))
 }
 
 fn explain_restart(facts: &ManifestFacts<'_>, sign: &Sign<'_>, reason: &str) -> Explanation {

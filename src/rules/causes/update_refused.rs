@@ -15,7 +15,7 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
                   new cluster fail on yours.",
     fix: "Keep the old value, or create the object under a new name and move the data to it.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// How to replace a StatefulSet without touching its pods. Several pieces of advice end with this
@@ -98,6 +98,6 @@ fn add_advice(explanation: Explanation, refused: &RefusedUpdate) -> Explanation 
         "Deployment" | "Service" | "Pod" => explanation
             .fix("Keep the old value, or delete the object before the rollout. Keep its claim."),
         // The rule's usual advice applies, with a warning that it is unsafe for existing data.
-        _ => explanation.endangers_data(),
+        _ => explanation.fix_endangers_data(),
     }
 }

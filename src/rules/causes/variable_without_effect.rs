@@ -26,13 +26,13 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Pass the value as an argument of `redis-server`, or remove the variable.",
     predict,
     check,
-    example: Some([
+    bad_and_good_example: Some([
         "container: {env: [{name: REDIS_PASSWORD, value: example}]}",
         "container: {env: [{name: REDIS_PASSWORD, value: example}], args: [--requirepass, \
          $(REDIS_PASSWORD)]}",
     ]),
-    sketch: Some(sketch),
-    ..CauseRule::UNKNOWN
+    trial_repair: Some(sketch),
+    ..CauseRule::FALLBACK
 };
 
 /// Variable names without `REDIS_` or `VALKEY_`, each with the setting that it stands for.
@@ -73,7 +73,7 @@ fn ignored_variables(facts: &ManifestFacts<'_>) -> Vec<IgnoredVariable> {
     }
 
     let mut ignored = Vec::new();
-    for Variable { name, value, .. } in facts.set.environment(&container) {
+    for Variable { name, value, .. } in facts.objects.environment(&container) {
         let Some(setting) = intended_setting(&name) else { continue };
         let has_default_value = matches!(value.as_deref(), Some("" | "no" | "master" | "6379"));
         if has_default_value || may_be_configured(&server.config, setting) {
@@ -133,7 +133,7 @@ fn explain_ignored(facts: &ManifestFacts<'_>, ignored: &IgnoredVariable) -> Opti
     let env_entry = container.items("env").find(|(_, entry)| entry["name"] == name);
     let place = match env_entry {
         Some((pointer, _)) => Some(container.workload.object.place_of(&format!("{pointer}/name"))),
-        None => facts.field(server, "envFrom"),
+        None => facts.place_of_field(server, "envFrom"),
     };
 
     let message = format!(
@@ -144,7 +144,7 @@ fn explain_ignored(facts: &ManifestFacts<'_>, ignored: &IgnoredVariable) -> Opti
         if setting == "appendonly" { " Run `CONFIG SET appendonly yes` first." } else { "" };
     let fix = format!("Pass `--{setting}` to `redis-server`.{caution}");
     Some(Explanation {
-        endangers_data: !matches!(setting, "requirepass" | "masterauth" | "port"),
+        fix_endangers_data: !matches!(setting, "requirepass" | "masterauth" | "port"),
         ..Explanation::new(server, message).at(place).fix(fix)
     })
 }
@@ -176,8 +176,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let container = facts.container(server)?;
-    let environment = facts.set.environment(&container);
-    let mut config_files = facts.set.mounted_files(&container);
+    let environment = facts.objects.environment(&container);
+    let mut config_files = facts.objects.mounted_files(&container);
     config_files.retain(|file| server.config.files.contains(&file.path));
     let has_script = facts.has_start_script();
     // A script can edit a file that Compose mounts from the host, but not one from a ConfigMap.
@@ -241,5 +241,5 @@ fn explain_placeholder(
     };
 
     let source = FactSource::inferred("no tool fills it in before it is deployed");
-    facts.warn(message).at(setting.place.clone()).fix(fix).rests_on(source)
+    facts.blame_redis(message).at(setting.place.clone()).fix(fix).with_fact_source(source)
 }

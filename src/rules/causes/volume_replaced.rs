@@ -22,30 +22,30 @@ pub(super) const RULE: CauseRule = CauseRule {
     fix: "Keep the old names, or mount the old claim with `claimName`. Otherwise stop the writers \
           and copy the data to the new volume first.",
     confirm,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// How an upgrade changed the identity of the Redis workload.
 #[derive(Clone, Copy)]
 struct WorkloadChange {
     /// The data was on a claim, and the workload is now in another namespace.
-    left_claim_namespace: bool,
+    has_left_namespace_of_claim: bool,
     /// The workload has another kind, namespace or name.
     is_renamed: bool,
 }
 
 /// Explains writes that were lost in an upgrade, if the new master has another volume.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    let (old_shard, new_shard) = context.upgraded_shard()?;
+    let (old_shard, new_shard) = context.shard_with_loss_at_upgrade()?;
     let old_volume = old_shard.persistence.source.as_ref()?;
     let server = context.new_server();
     let workload = context.facts.workload(server)?;
 
     // The old workload is known as text, such as `StatefulSet shop/redis`.
-    let old_workload = &context.member()?.workload;
+    let old_workload = &context.affected_member()?.workload;
     let namespace = &server.id.workload.namespace;
     let change = WorkloadChange {
-        left_claim_namespace: old_shard.persistence.storage == StorageKind::Claim
+        has_left_namespace_of_claim: old_shard.persistence.storage == StorageKind::Claim
             && !old_workload.contains(&format!(" {namespace}/")),
         is_renamed: *old_workload != server.id.workload.to_string(),
     };
@@ -54,7 +54,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
 
     let new_storage = match &new_shard.persistence.source {
-        Some(volume) if change.left_claim_namespace => {
+        Some(volume) if change.has_left_namespace_of_claim => {
             format!("starts on a new, empty {volume} in namespace {namespace}")
         }
         Some(volume) => format!("starts on the new, empty {volume}"),
@@ -67,7 +67,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let message = format!("Redis {new_storage}; its data {verb} on {old_volume}");
 
     let pointer = field_to_blame(workload, server, new_shard, change);
-    let explanation = context.explain(message).about(workload.object, &pointer);
+    let explanation = context.explain(message).blame_object(workload.object, &pointer);
     if workload.object.is_of_compose() {
         let fix = "Keep the volume's name and target, or copy the data to the new volume first.";
         return Some(explanation.fix(fix));
@@ -79,7 +79,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 fn keeps_volume(old_shard: &ShardRecord, new_shard: &ShardRecord, change: WorkloadChange) -> bool {
     let Some(old_volume) = &old_shard.persistence.source else { return false };
     let Some(new_volume) = &new_shard.persistence.source else { return false };
-    if change.left_claim_namespace {
+    if change.has_left_namespace_of_claim {
         return false;
     }
 
@@ -96,7 +96,7 @@ fn field_to_blame(
     new_shard: &ShardRecord,
     change: WorkloadChange,
 ) -> String {
-    if change.left_claim_namespace {
+    if change.has_left_namespace_of_claim {
         return "/metadata/namespace".to_owned();
     }
 

@@ -17,7 +17,7 @@ pub(super) const RULE: CauseRule = CauseRule {
                   may come from the test cluster, so it is a hint, unless a pod of Redis or \
                   Sentinel was evicted.",
     explain_sign,
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };
 
 /// Quotes the event. It is only a hint, unless a pod of Redis or Sentinel was evicted.
@@ -28,5 +28,5 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
     let first_line = warning.message.lines().next();
     let is_about_redis_or_sentinel = sign.member.is_some();
     let server_was_evicted = is_about_redis_or_sentinel && warning.reason == "Evicted";
-    Some(sign.explain(facts, message).quote(first_line).hint_if(!server_was_evicted))
+    Some(sign.explain(facts, message).quote(first_line).only_hint_if(!server_was_evicted))
 }

@@ -7,10 +7,10 @@
 use crate::{rules::CauseRule, verdicts::rule_ids};
 
 pub(super) const RULE: CauseRule = CauseRule {
-    id: rule_ids::WAY_CLOSED,
+    id: rule_ids::ROUTE_CLOSED,
     title: "The change closes a way to Redis",
     explanation: "A Service or one of its ports no longer leads to Redis, or a network policy \
                   admits fewer clients. Clients in other repositories may still use that way.",
     fix: "Keep the old way open until all clients use the new one.",
-    ..CauseRule::UNKNOWN
+    ..CauseRule::FALLBACK
 };

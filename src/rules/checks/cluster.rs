@@ -14,18 +14,18 @@ use crate::{
 
 /// `redis-cli --cluster create` needs three masters, so a cluster with fewer nodes than this gets
 /// no replicas.
-const FEWEST_NODES_WITH_REPLICAS: u64 = 6;
+const MIN_NODES_FOR_REPLICAS: u64 = 6;
 
 impl<'a> ManifestFacts<'a> {
     /// Returns the containers in the namespace of this Redis that may run `redis-cli --cluster` or
     /// `CLUSTER REPLICATE`. Returns none if this Redis is not a cluster node.
-    pub(in crate::rules) fn cluster_setups(&self) -> Vec<Container<'a>> {
+    pub(in crate::rules) fn cluster_setup_containers(&self) -> Vec<Container<'a>> {
         if !self.redis.is_cluster() {
             return Vec::new();
         }
 
         let namespace = &self.redis.server.id.workload.namespace;
-        self.set
+        self.objects
             .manifests
             .workloads()
             .filter(|workload| workload.object.namespace() == *namespace)
@@ -44,7 +44,7 @@ impl<'a> ManifestFacts<'a> {
             .into_iter()
             .flat_map(|field| container.items(field))
             .filter_map(|(_, word)| word.as_str());
-        let files = self.set.mounted_files(container);
+        let files = self.objects.mounted_files(container);
         words.flat_map(str::lines).any(&is_wanted)
             || files.iter().flat_map(|file| file.content.lines()).any(&is_wanted)
     }
@@ -56,9 +56,9 @@ impl<'a> ManifestFacts<'a> {
         }
 
         let commands: Vec<ScriptCommand> = self
-            .cluster_setups()
+            .cluster_setup_containers()
             .iter()
-            .flat_map(|setup| Script::all_commands(self.set, setup))
+            .flat_map(|setup| Script::all_commands(self.objects, setup))
             .collect();
         if commands.iter().any(ScriptCommand::adds_replicas) {
             return false;
@@ -74,7 +74,7 @@ impl<'a> ManifestFacts<'a> {
             .map(|redis| redis.server.replicas)
             .sum();
         commands.iter().any(ScriptCommand::creates_only_masters)
-            || node_count.is_some_and(|count| count < FEWEST_NODES_WITH_REPLICAS)
+            || node_count.is_some_and(|count| count < MIN_NODES_FOR_REPLICAS)
     }
 }
 

@@ -23,22 +23,24 @@ impl<'a> ManifestFacts<'a> {
     }
 
     /// Returns every Redis in the namespace of this one, including itself.
-    fn neighbours(&self) -> impl Iterator<Item = &'a Redis> + use<'a> {
+    fn redis_in_own_namespace(&self) -> impl Iterator<Item = &'a Redis> + use<'a> {
         self.redis_in(&self.redis.server.id.workload.namespace)
     }
 
     /// Whether `replica` may replicate `master`. If the config of a replica names no Redis of the
     /// namespace as its master, it may replicate any of them.
-    fn may_follow(&self, replica: &Redis, master: &Redis) -> bool {
+    fn may_replicate(&self, replica: &Redis, master: &Redis) -> bool {
         let is_named_as_master = |other: &Redis| replica.server.names_as_master(&other.server);
         replica.replicates
-            && (is_named_as_master(master) || !self.neighbours().any(is_named_as_master))
+            && (is_named_as_master(master)
+                || !self.redis_in_own_namespace().any(is_named_as_master))
     }
 
     /// Whether this Redis and `other` may hold copies of the same data.
-    fn is_related(&self, other: &Redis) -> bool {
+    fn may_share_data_with(&self, other: &Redis) -> bool {
         let is_same = other.server.id == self.redis.server.id;
-        if is_same || self.may_follow(self.redis, other) || self.may_follow(other, self.redis) {
+        if is_same || self.may_replicate(self.redis, other) || self.may_replicate(other, self.redis)
+        {
             return true;
         }
 
@@ -46,17 +48,19 @@ impl<'a> ManifestFacts<'a> {
             self.redis.server.names_as_master(&master.server)
                 && other.server.names_as_master(&master.server)
         };
-        self.redis.replicates && other.replicates && self.neighbours().any(is_master_of_both)
+        self.redis.replicates
+            && other.replicates
+            && self.redis_in_own_namespace().any(is_master_of_both)
     }
 
     /// Returns the number of pods that may hold the data of this Redis, minus one for the master.
     /// `None` if one of their workloads has no fixed number of pods.
     pub(in crate::rules) fn replica_count(&self) -> Option<u64> {
         let mut pods = 0_u64;
-        for redis in self.neighbours() {
+        for redis in self.redis_in_own_namespace() {
             let has_unknown_config =
                 redis.hidden_start.is_some() || redis.server.config.has_unknown_lines();
-            if has_unknown_config || self.is_related(redis) {
+            if has_unknown_config || self.may_share_data_with(redis) {
                 pods += redis.server.replicas?;
             }
         }
@@ -114,10 +118,9 @@ impl<'a> ManifestFacts<'a> {
 
     /// Whether the Sentinel watches `redis`, or a master that `redis` may follow.
     fn watch_covers(&self, watch: &SentinelWatch<'_>, redis: &Redis) -> bool {
-        watch
-            .watched
-            .iter()
-            .any(|watched| watched.server.id == redis.server.id || self.may_follow(redis, watched))
+        watch.watched.iter().any(|watched| {
+            watched.server.id == redis.server.id || self.may_replicate(redis, watched)
+        })
     }
 
     /// Whether stray Sentinels, which name no Redis of the manifests, count as those of this Redis.
@@ -131,7 +134,7 @@ impl<'a> ManifestFacts<'a> {
             let has_sentinels = watches.iter().any(|watch| self.watch_covers(watch, redis));
             (has_sentinels, !redis.replicates)
         };
-        self.neighbours().map(rank).min() == Some(rank(self.redis))
+        self.redis_in_own_namespace().map(rank).min() == Some(rank(self.redis))
     }
 
     /// Returns the server of this Redis, followed by those of its Sentinels.
@@ -142,12 +145,13 @@ impl<'a> ManifestFacts<'a> {
 
     /// Whether Sentinels watch this Redis, or are evidently meant to, and may have a replica to
     /// promote.
-    pub(in crate::rules) fn is_watched(&self) -> bool {
+    pub(in crate::rules) fn is_watched_by_sentinels(&self) -> bool {
         if !self.sentinels().into_iter().any(|sentinel| self.is_meant_to_watch(sentinel)) {
             return false;
         }
         let may_have_replicas = self.replica_count() != Some(0);
-        may_have_replicas || self.neighbours().any(|redis| redis.server.replicas > Some(1))
+        may_have_replicas
+            || self.redis_in_own_namespace().any(|redis| redis.server.replicas > Some(1))
     }
 
     /// Whether one of [`Self::sentinels`] is evidently meant for this Redis.
@@ -156,14 +160,14 @@ impl<'a> ManifestFacts<'a> {
             return true;
         }
         // A stray monitor names a host that the manifests should provide but do not.
-        self.pod_count() > 1 && sentinel.stray_monitor(self.set).is_none()
+        self.pod_count() > 1 && sentinel.stray_monitor(self.objects).is_none()
     }
 
     /// Whether every Sentinel of the manifests, in any namespace, evidently watches another Redis.
     pub(in crate::rules) fn has_no_sentinel_anywhere(&self) -> bool {
         self.roles.sentinels.iter().all(|sentinel| {
             let mut watched = self.watched_by(sentinel).peekable();
-            watched.peek().is_some() && watched.all(|redis| !self.is_related(redis))
+            watched.peek().is_some() && watched.all(|redis| !self.may_share_data_with(redis))
         })
     }
 }

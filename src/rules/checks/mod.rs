@@ -82,7 +82,8 @@ struct RedisPrediction {
 fn predict_for_redis(facts: &ManifestFacts<'_>, loose_ends: &[LooseEnd<'_>]) -> RedisPrediction {
     let has_pods = facts.redis.server.replicas != Some(0);
     let predicted = if has_pods { apply_rules(facts, loose_ends) } else { Vec::new() };
-    let outlook = facts.object().map(|object| outlook::predict_outlook(facts, object, &predicted));
+    let outlook =
+        facts.redis_workload().map(|object| outlook::predict_outlook(facts, object, &predicted));
 
     let mut drafts = Vec::new();
     for (rule, explanation) in predicted {
@@ -102,8 +103,9 @@ fn apply_rules(
     for rule in CauseRule::all() {
         let mut explanations = (rule.predict)(facts);
         explanations.extend((rule.check)(facts));
-        explanations
-            .extend(loose_ends.iter().filter_map(|loose_end| (rule.explain_end)(facts, loose_end)));
+        explanations.extend(
+            loose_ends.iter().filter_map(|loose_end| (rule.explain_loose_end)(facts, loose_end)),
+        );
         predicted.extend(explanations.into_iter().map(|explanation| (rule, explanation)));
     }
     predicted
@@ -161,47 +163,47 @@ fn report_missing_host(set: &ObjectIndex<'_>, connection: &AppConnection) -> Opt
     let explanation = Explanation { subject, why, ..Explanation::default() }
         .at(connection.place.clone())
         .fix(format!("Add a Redis named {host}, or correct the address."))
-        .rests_on(FactSource::inferred(
+        .with_fact_source(FactSource::inferred(
             "the application uses this host and no other files deploy it",
         ))
-        .hint_if(client.development().is_some())
+        .only_hint_if(client.development().is_some())
         .predicted();
     Some(FindingDraft::new(&connections::HOST_NOT_FOUND, explanation).finish())
 }
 
 impl<'a> ManifestFacts<'a> {
     /// Returns an explanation that blames this Redis and points at its container.
-    pub(super) fn warn(&self, why: impl Into<String>) -> Explanation {
+    pub(super) fn blame_redis(&self, why: impl Into<String>) -> Explanation {
         Explanation::new(&self.redis.server, why)
     }
 
     /// Returns the workload of this Redis.
-    pub(super) fn object(&self) -> Option<&'a Object> {
-        self.set.get(&self.redis.server.id.workload)
+    pub(super) fn redis_workload(&self) -> Option<&'a Object> {
+        self.objects.get(&self.redis.server.id.workload)
     }
 
     /// Returns a field of the Redis container, or else of its pod spec.
     pub(super) fn field_value(&self, field: &str) -> Option<&'a Value> {
         let server = &self.redis.server;
-        let object = self.object()?;
+        let object = self.redis_workload()?;
         object
             .at(&[&server.id.pointer, "/", field].concat())
             .or_else(|| object.at(&[Workload::of(object)?.template, "/spec/", field].concat()))
     }
 
-    /// Like [`Self::warn`], but points at a field of the container or the pod.
-    pub(super) fn warn_at_field(&self, field: &str, why: impl Into<String>) -> Explanation {
-        self.warn(why).at(self.field(&self.redis.server, field))
+    /// Like [`Self::blame_redis`], but points at a field of the container or the pod.
+    pub(super) fn blame_field(&self, field: &str, why: impl Into<String>) -> Explanation {
+        self.blame_redis(why).at(self.place_of_field(&self.redis.server, field))
     }
 
-    /// Like [`Self::warn`], but points at a setting, or at the config file that lacks it.
-    pub(super) fn warn_at_setting(&self, setting: &str, why: impl Into<String>) -> Explanation {
-        self.warn(why).at(self.redis.server.place_of_setting(setting))
+    /// Like [`Self::blame_redis`], but points at a setting, or at the config file that lacks it.
+    pub(super) fn blame_setting(&self, setting: &str, why: impl Into<String>) -> Explanation {
+        self.blame_redis(why).at(self.redis.server.place_of_setting(setting))
     }
 
     /// Returns the value of a setting, or `default` if it is not set. `None` if the value is only
     /// known at run time.
-    pub(super) fn known_setting(&self, name: &str, default: &'a str) -> Option<&'a str> {
+    pub(super) fn known_setting_or(&self, name: &str, default: &'a str) -> Option<&'a str> {
         let config = &self.redis.server.config;
         if config.unknown(name).is_some() {
             return None;
@@ -216,7 +218,7 @@ impl<'a> ManifestFacts<'a> {
 
     /// Returns how certain it is that Redis starts with the settings that were read from the
     /// manifests.
-    pub(super) fn start_source(&self) -> FactSource {
+    pub(super) fn settings_source(&self) -> FactSource {
         let is_fully_read =
             self.redis.hidden_start.is_none() && !self.redis.server.config.has_unknown_lines();
         // `max` picks the less certain of the two sources.
@@ -245,16 +247,16 @@ impl<'a> ManifestFacts<'a> {
     pub(super) fn has_login(&self) -> bool {
         let config = &self.redis.server.config;
         // A password that is only known at run time counts too.
-        let may_have_password = self.known_setting("requirepass", "") != Some("");
+        let may_have_password = self.known_setting_or("requirepass", "") != Some("");
         may_have_password || ["user", "aclfile"].iter().any(|name| config.setting(name).is_some())
     }
 
     /// Returns whether the append-only file is on, and whether snapshots are on. `None` if that is
     /// only known at run time.
     pub(super) fn persistence(&self) -> Option<(bool, bool)> {
-        let append_only = self.known_setting("appendonly", "no")?.eq_ignore_ascii_case("yes");
+        let append_only = self.known_setting_or("appendonly", "no")?.eq_ignore_ascii_case("yes");
         // With the append-only file on, an unknown `save` setting is tolerated.
-        if !append_only && self.known_setting("save", "").is_none() {
+        if !append_only && self.known_setting_or("save", "").is_none() {
             return None;
         }
         let saves_snapshots = !self.redis.server.config.saves().is_empty();
@@ -296,8 +298,8 @@ impl<'a> ManifestFacts<'a> {
     /// Whether this Redis has several Kubernetes pods that hold copies of each other.
     pub(super) fn is_replicated(&self) -> bool {
         let has_copies = self.redis.replicates
-            || self.is_watched()
-            || self.known_setting("cluster-enabled", "no") == Some("yes");
+            || self.is_watched_by_sentinels()
+            || self.known_setting_or("cluster-enabled", "no") == Some("yes");
         self.pod_count() > 1 && has_copies && !self.is_compose(&self.redis.server)
     }
 
@@ -305,9 +307,10 @@ impl<'a> ManifestFacts<'a> {
     /// there is no such probe, or if its result depends on a script.
     pub(super) fn needs_pong(&self, probe: &str) -> Option<bool> {
         let commands = self.probe_commands(probe);
-        let mentions = |word: &str| commands.iter().any(|command| command.is_given(word));
-        let ping =
-            commands.iter().find(|command| command.is_redis_cli() && command.is_given("ping"));
+        let mentions = |word: &str| commands.iter().any(|command| command.contains_words(word));
+        let ping = commands
+            .iter()
+            .find(|command| command.is_redis_cli() && command.contains_words("ping"));
         if let Some(ping) = ping
             && !mentions("LOADING")
         {

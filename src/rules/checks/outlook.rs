@@ -29,10 +29,10 @@ const EVENTS: [Event; 3] = [Event::ContainerTerminated, Event::ContainerKilled, 
 /// The events at which Redis stops gracefully.
 const GRACEFUL_STOPS: &[Event] = &[Event::ContainerTerminated, Event::Rollout];
 /// The events that replace the pod.
-const NEW_POD: &[Event] = &[Event::Rollout];
+const POD_REPLACEMENTS: &[Event] = &[Event::Rollout];
 
 /// A long list of clients is cut to this many names.
-const MOST_CLIENTS: usize = 2;
+const MAX_NAMED_CLIENTS: usize = 2;
 
 /// Returns the outlook of the Redis that runs in `workload`. `predicted` holds each problem that a
 /// rule predicts for this Redis.
@@ -54,7 +54,7 @@ pub(super) fn predict_outlook(
     let is_exposed = predicted.iter().any(|(rule, _)| rule.category == Category::OpenPort);
     let reach = describe_reach(facts, workload, &clients, is_exposed);
 
-    let redis_name = workload.subject();
+    let redis_name = workload.report_name();
     Outlook {
         text: format!("{redis_name}: {}; {reach}", retention.describe(event_names)),
         redis: redis_name,
@@ -73,7 +73,7 @@ struct DataRetention {
     /// Which files Redis writes, and where: `snapshots on an emptyDir`.
     storage: String,
     /// The first reason why the result of an event is unknown.
-    doubt: Option<String>,
+    why_unknown: Option<String>,
 }
 
 impl DataRetention {
@@ -84,7 +84,7 @@ impl DataRetention {
             kill: KeptWrites::Nothing,
             rollout: KeptWrites::Nothing,
             storage: storage.into(),
-            doubt: None,
+            why_unknown: None,
         }
     }
 
@@ -94,7 +94,7 @@ impl DataRetention {
             kill: KeptWrites::Unknown,
             rollout: KeptWrites::Unknown,
             storage: String::new(),
-            doubt: Some(why),
+            why_unknown: Some(why),
         }
     }
 
@@ -104,7 +104,7 @@ impl DataRetention {
         for (kept, event) in results.into_iter().zip(EVENTS) {
             if *kept != KeptWrites::Nothing && events.contains(&event) {
                 *kept = KeptWrites::Unknown;
-                self.doubt.get_or_insert_with(|| why.to_owned());
+                self.why_unknown.get_or_insert_with(|| why.to_owned());
             }
         }
     }
@@ -114,7 +114,7 @@ impl DataRetention {
         for kept in [&mut self.restart, &mut self.kill, &mut self.rollout] {
             if *kept != KeptWrites::All {
                 *kept = KeptWrites::Unknown;
-                self.doubt = Some(format!("{}, and a replica may take over", self.storage));
+                self.why_unknown = Some(format!("{}, and a replica may take over", self.storage));
             }
         }
     }
@@ -167,7 +167,7 @@ impl DataRetention {
             }
         }
 
-        let why = self.doubt.as_deref().unwrap_or_default();
+        let why = self.why_unknown.as_deref().unwrap_or_default();
         if known.is_empty() {
             return format!("what it keeps is unknown ({why})");
         }
@@ -214,10 +214,10 @@ fn predict_retention(
         retention.allow_for_failover();
     }
     for (rule, _) in predicted {
-        retention.mark_unknown(rule.doubts, &format!("see {}", rule.id));
+        retention.mark_unknown(rule.doubtful_events, &format!("see {}", rule.id));
     }
     retention.allow_for_ignored_fields(workload);
-    add_unreported_doubts(facts, workload, &mut retention);
+    mark_unreported_unknowns(facts, workload, &mut retention);
     retention
 }
 
@@ -253,14 +253,14 @@ fn why_unpredictable(
 }
 
 fn may_have_replicas(facts: &ManifestFacts<'_>) -> bool {
-    if facts.redis.replicates || facts.is_watched() {
+    if facts.redis.replicates || facts.is_watched_by_sentinels() {
         return true;
     }
-    facts.pod_count() > 1 && facts.known_setting("replicaof", "").is_none()
+    facts.pod_count() > 1 && facts.known_setting_or("replicaof", "").is_none()
 }
 
 /// Makes results unknown for reasons that no rule reports. The first reason that applies is shown.
-fn add_unreported_doubts(
+fn mark_unreported_unknowns(
     facts: &ManifestFacts<'_>,
     workload: &Object,
     retention: &mut DataRetention,
@@ -289,15 +289,15 @@ fn add_unreported_doubts(
     }
 
     if may_be_on_host_path(facts) {
-        retention.mark_unknown(NEW_POD, "it may move to another node");
+        retention.mark_unknown(POD_REPLACEMENTS, "it may move to another node");
     }
     if facts.usage.restore.is_some() {
-        retention.mark_unknown(NEW_POD, "a backup may replace its data");
+        retention.mark_unknown(POD_REPLACEMENTS, "a backup may replace its data");
     }
     if !workload.is_of_compose()
         && scripts.iter().any(|script| script.is_init && may_change_data(facts, script))
     {
-        retention.mark_unknown(NEW_POD, "an init container mounts its data");
+        retention.mark_unknown(POD_REPLACEMENTS, "an init container mounts its data");
     }
 
     let has_unknown_file_names = ["dbfilename", "appendfilename", "appenddirname"]
@@ -305,13 +305,13 @@ fn add_unreported_doubts(
         .any(|name| server.config.unknown(name).is_some());
     let mount = workload.at(&data.mount).unwrap_or(&Value::Null);
     if has_unknown_file_names || !mount["subPathExpr"].is_null() {
-        retention.mark_unknown(NEW_POD, "the next pod may read other files");
+        retention.mark_unknown(POD_REPLACEMENTS, "the next pod may read other files");
     }
 }
 
 /// Whether Redis may stop without saving, although the stop is graceful.
 fn may_skip_last_save(facts: &ManifestFacts<'_>, own_script: Option<&Script>) -> bool {
-    let are_settings_certain = facts.start_source() == FactSource::Written;
+    let are_settings_certain = facts.settings_source() == FactSource::Written;
     if !are_settings_certain {
         return true;
     }
@@ -329,7 +329,7 @@ fn may_skip_last_save(facts: &ManifestFacts<'_>, own_script: Option<&Script>) ->
 fn may_be_on_host_path(facts: &ManifestFacts<'_>) -> bool {
     facts
         .workload(&facts.redis.server)
-        .is_some_and(|workload| facts.redis.data.may_be_on_host_path(facts.set, &workload))
+        .is_some_and(|workload| facts.redis.data.may_be_on_host_path(facts.objects, &workload))
 }
 
 /// Whether the container of the script mounts the data files of Redis, and runs anything that is
@@ -390,7 +390,9 @@ fn retention_on_volume(
         Volume::EmptyDir { .. } => "an emptyDir".to_owned(),
         _ if is_compose => "a volume".to_owned(),
         // The claim may be missing only because rendering used a made-up value.
-        Volume::Claim { name, object: None } if facts.set.manifests.lacks_by_stand_in(name) => {
+        Volume::Claim { name, object: None }
+            if facts.objects.manifests.may_lack_due_to_stand_in(name) =>
+        {
             "a claim".to_owned()
         }
         Volume::Claim { name, .. } | Volume::Template { name } if may_be_on_host_path(facts) => {
@@ -418,7 +420,7 @@ fn retention_on_volume(
             KeptWrites::Nothing
         },
         storage: format!("{files} on {volume_text}"),
-        doubt: None,
+        why_unknown: None,
     })
 }
 
@@ -487,11 +489,11 @@ fn list_clients(clients: &BTreeSet<&str>) -> Option<String> {
     }
 
     let names: Vec<&str> = clients.iter().copied().collect();
-    if names.len() <= MOST_CLIENTS + 1 {
+    if names.len() <= MAX_NAMED_CLIENTS + 1 {
         return Some(join_with_and(&names));
     }
-    let more = format!("{} more", names.len() - MOST_CLIENTS);
-    let mut shown = names[..MOST_CLIENTS].to_vec();
+    let more = format!("{} more", names.len() - MAX_NAMED_CLIENTS);
+    let mut shown = names[..MAX_NAMED_CLIENTS].to_vec();
     shown.push(more.as_str());
     Some(join_with_and(&shown))
 }
@@ -531,24 +533,24 @@ fn why_no_client(facts: &ManifestFacts<'_>, workload: &Object) -> String {
     let server = &facts.redis.server;
     match ServicePort::of_clients(&server.services) {
         Some(service) => format!("no client in these files names its Service {}", service.key.name),
-        None if server.pod_services(facts.set).is_empty() => "no Service leads to it".into(),
+        None if server.pod_services(facts.objects).is_empty() => "no Service leads to it".into(),
         None => "no client in these files names it".into(),
     }
 }
 
 fn is_open_to_other_machines(facts: &ManifestFacts<'_>, workload: &Object) -> bool {
     let server = &facts.redis.server;
-    let pod_services = server.pod_services(facts.set);
+    let pod_services = server.pod_services(facts.objects);
     let is_published = server
         .services
         .iter()
         .chain(pod_services.iter().map(|(_, service)| service))
-        .filter_map(|service| facts.set.get(&service.key))
+        .filter_map(|service| facts.objects.get(&service.key))
         .any(|service| matches!(service.str_at("/spec/type"), Some("LoadBalancer" | "NodePort")));
 
     let uses_host_network =
         workload.is_on_host() || facts.field_value("hostNetwork") == Some(&Value::Bool(true));
-    let listens_on_host = uses_host_network && facts.known_setting("bind", "") == Some("");
+    let listens_on_host = uses_host_network && facts.known_setting_or("bind", "") == Some("");
 
-    is_published || listens_on_host || workload.open_port().is_some()
+    is_published || listens_on_host || workload.published_redis_port_place().is_some()
 }

@@ -83,7 +83,7 @@ const OTHER_COMPONENT_PENALTY: u8 = 2;
 type ValuesByPointer<'v> = BTreeMap<&'v str, &'v Value>;
 
 /// Makes the guesses for one chart and one repair.
-pub(super) struct Candidates<'a> {
+pub(super) struct ValueGuesser<'a> {
     values: &'a EffectiveValues<'a>,
     /// The pointers of the values that the templates of Redis read.
     read_by_templates: BTreeSet<String>,
@@ -120,7 +120,7 @@ struct GuessRank {
     depth: usize,
 }
 
-impl<'a> Candidates<'a> {
+impl<'a> ValueGuesser<'a> {
     /// Each pair in `templates` describes one template of the Redis: the pointer to the values of
     /// its chart or subchart, and its text.
     pub(super) fn new(
@@ -286,7 +286,7 @@ impl<'a> Candidates<'a> {
         }
 
         if name == "appendonly"
-            && let Some(switch_value) = persistence_switch(pointer, old)
+            && let Some(switch_value) = value_to_enable_persistence(pointer, old)
         {
             let penalty = if contains_any(pointer, &["aof", "append"]) { BEST } else { UNLIKELY };
             return vec![Guess::single(penalty, pointer, switch_value)];
@@ -337,7 +337,9 @@ impl<'a> Candidates<'a> {
         }
 
         let value_name = normalize(last_key(pointer));
-        for ancestor in ancestors(&leaf_pointer).take_while(|ancestor| has_own_name(ancestor)) {
+        for ancestor in
+            ancestors(&leaf_pointer).take_while(|ancestor| is_distinctive_field(ancestor))
+        {
             let field_name = normalize(last_key(ancestor));
             let is_named_alike = value_name.contains(field_name.trim_end_matches('s'));
             let is_common_name =
@@ -443,14 +445,14 @@ fn innermost_change(field: &Difference) -> (String, Value) {
 
 /// Whether a chart value could be named after the field at this pointer. That excludes `spec`,
 /// `data` and list indices.
-fn has_own_name(field_pointer: &str) -> bool {
+fn is_distinctive_field(field_pointer: &str) -> bool {
     !["/spec", "/data", ""].contains(&last_key(field_pointer))
         && !field_pointer.ends_with(char::is_numeric)
 }
 
 /// Returns the boolean with which this value turns persistence on. `None` if the value is no switch
 /// for persistence.
-fn persistence_switch(pointer: &str, old: &Value) -> Option<Value> {
+fn value_to_enable_persistence(pointer: &str, old: &Value) -> Option<Value> {
     if !old.is_boolean() {
         return None;
     }
@@ -474,7 +476,7 @@ fn guess_for_claim(
     size: &str,
     current_values: &ValuesByPointer<'_>,
 ) -> Option<Guess> {
-    let Some(switch_value) = persistence_switch(pointer, old) else {
+    let Some(switch_value) = value_to_enable_persistence(pointer, old) else {
         let is_claim_size = is_unset_size(pointer, old)
             && contains_any(last_keys(pointer, 2), &PERSISTENCE_ON_WORDS);
         return is_claim_size.then(|| Guess::single(LIKELY, pointer, size.into()));

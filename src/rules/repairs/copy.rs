@@ -5,7 +5,7 @@
 //! proposes. The *guard* rejects a repair that weakens the Redis or changes anything else.
 //! [`LineShift`] maps the lines of a repaired copy back to those of the user's files.
 
-use super::{concerned_redis, edits, guard};
+use super::{concerned_redis, guard, repair_edits_of_rule};
 use crate::{
     manifest::{
         ManifestSet, Place, Roles, applications::ApplicationAnalysis, with_field_addresses,
@@ -25,7 +25,7 @@ pub(crate) fn apply_repair_to_copy(set: &ManifestSet, finding: &Finding) -> Opti
 
     // To edit objects in memory, their locations must name fields instead of lines of files.
     let before = with_field_addresses(set);
-    let repair_edits = edits(&before, &usage, finding)?;
+    let repair_edits = repair_edits_of_rule(&before, &usage, finding)?;
     let mut after = before.edited(&repair_edits)?;
     guard::judge(&before, &after, &finding.subject).ok()?;
 

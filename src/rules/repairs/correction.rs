@@ -70,7 +70,7 @@ fn finding_with_advice(
         fix: Some(requested_fix.clone()),
         ..Finding::warning("", subject, String::new(), place)
     };
-    if let Some(cause) = cause_elsewhere(facts, &finding) {
+    if let Some(cause) = explain_ignored_setting(facts, &finding) {
         return Some(cause);
     }
 
@@ -81,9 +81,10 @@ fn finding_with_advice(
     let mut fix = requested_fix.clone();
     fix.text = format!("{} {}", requested_fix.text, sentences.join(" ")).trim().to_owned();
 
-    match Proposal::for_finding(facts.set.manifests, facts, &finding) {
+    match Proposal::for_finding(facts.objects.manifests, facts, &finding) {
         Some(proposal) => {
-            let accepted = guard::judge_correction(facts.set.manifests, &proposal.after).ok()?;
+            let accepted =
+                guard::judge_correction(facts.objects.manifests, &proposal.after).ok()?;
             fix.set_rollout_steps(accepted.cautions(), accepted.preparations);
         }
         // Scripts often write the options of Sentinel from variables, so no edit can be made. The
@@ -100,14 +101,17 @@ fn is_single_sentinel_option(corrections: &[Correction]) -> bool {
 
 /// Returns the finding of a rule that knows why the wanted values are not in force, such as a
 /// config file that Redis does not read.
-fn cause_elsewhere(facts: &ManifestFacts<'_>, correction_finding: &Finding) -> Option<Finding> {
-    for mut cause in check(facts.set, facts.roles, |_| facts.usage.clone()) {
+fn explain_ignored_setting(
+    facts: &ManifestFacts<'_>,
+    correction_finding: &Finding,
+) -> Option<Finding> {
+    for mut cause in check(facts.objects, facts.roles, |_| facts.usage.clone()) {
         if cause.subject != correction_finding.subject
             || !causes::is_about_ignored_setting(&cause.id)
         {
             continue;
         }
-        let Some(proposal) = Proposal::for_finding(facts.set.manifests, facts, &cause) else {
+        let Some(proposal) = Proposal::for_finding(facts.objects.manifests, facts, &cause) else {
             continue;
         };
         if has_all_corrections(&proposal.after, facts, correction_finding) {
@@ -125,7 +129,7 @@ fn describe_correction(facts: &ManifestFacts<'_>, correction: &Correction) -> Op
         Correction::Field { object, pointer, value } => (object, pointer, value),
     };
 
-    let field = pointer::dotted(&facts.set.get(object)?.json, field_pointer);
+    let field = pointer::dotted(&facts.objects.get(object)?.json, field_pointer);
     Some(match value {
         Some(Value::String(text)) if needs_no_quotes(text) => {
             format!("Set `{field}` of {object} to `{text}`.")

@@ -89,7 +89,7 @@ fn with_facts_of<T>(
     finding: &Finding,
     query: impl FnOnce(&ManifestFacts<'_>) -> Option<T>,
 ) -> Option<T> {
-    let index = ObjectIndex::with_root(set, facts.set.root);
+    let index = ObjectIndex::with_root(set, facts.objects.root);
     let roles = Roles::from_index(&index);
     let redis = concerned_redis(&roles, finding).next()?;
     query(&ManifestFacts::new(&index, &roles, redis, facts.usage))
@@ -102,7 +102,7 @@ pub(super) fn is_in_manifests(facts: &ManifestFacts<'_>, correction: &Correction
             written_value(facts, name).is_some_and(|written| is_same_value(&written, value))
         }
         Correction::Field { object: key, pointer, value } => {
-            facts.set.get(key).is_some_and(|object| object.at(pointer) == value.as_ref())
+            facts.objects.get(key).is_some_and(|object| object.at(pointer) == value.as_ref())
         }
     }
 }
@@ -147,6 +147,6 @@ fn setting_edits(facts: &ManifestFacts<'_>, name: &str, value: &str) -> Option<V
         Some(line) if line.values.len() > 1 => {
             Some(vec![Edit::replace(&line.place, name, &line.values.join(" "), value)])
         }
-        _ => facts.configure(name, value),
+        _ => facts.set_redis_setting(name, value),
     }
 }

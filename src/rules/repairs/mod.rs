@@ -93,7 +93,11 @@ fn may_share_namespace(finding: &Finding, redis: &Redis) -> bool {
 }
 
 /// Returns the edits that the finding's rule makes in these objects.
-pub(super) fn edits(set: &ManifestSet, usage: &RedisUsage, finding: &Finding) -> Option<Vec<Edit>> {
+pub(super) fn repair_edits_of_rule(
+    set: &ManifestSet,
+    usage: &RedisUsage,
+    finding: &Finding,
+) -> Option<Vec<Edit>> {
     run_repair(CauseRule::with_id(&finding.id)?.repair?, &ObjectIndex::new(set), usage, finding)
 }
 
@@ -116,24 +120,24 @@ impl ManifestFacts<'_> {
     /// Sets a field of the Redis container.
     pub(super) fn set_in_container(&self, field: &str, value: impl Into<Value>) -> Option<Edit> {
         let pointer = format!("{}/{field}", self.redis.server.id.pointer);
-        Some(Edit::set(self.object()?, &pointer, value))
+        Some(Edit::set(self.redis_workload()?, &pointer, value))
     }
 
     /// Sets a field of the pod spec of Redis.
     pub(super) fn set_in_pod(&self, field: &str, value: impl Into<Value>) -> Option<Edit> {
         let pointer = format!("{}/{field}", self.workload(&self.redis.server)?.pod_spec());
-        Some(Edit::set(self.object()?, &pointer, value))
+        Some(Edit::set(self.redis_workload()?, &pointer, value))
     }
 
     /// Appends to a list in the workload of Redis. The list may be missing.
     pub(super) fn push_to_list(&self, pointer: &str, value: Value) -> Option<Edit> {
-        Some(Edit::push(self.object()?, pointer, value))
+        Some(Edit::push(self.redis_workload()?, pointer, value))
     }
 
     /// Replaces the rolling update of a Deployment by `Recreate`. `None` if the workload is no
     /// Deployment, or has that strategy already.
     pub(super) fn set_recreate_strategy(&self) -> Option<Edit> {
-        let object = self.object()?;
+        let object = self.redis_workload()?;
         let has_rolling_update = object.kind() == "Deployment"
             && object.str_at("/spec/strategy/type") != Some("Recreate");
         has_rolling_update.then(|| Edit::set(object, "/spec/strategy", json!({"type": "Recreate"})))
@@ -142,7 +146,7 @@ impl ManifestFacts<'_> {
     /// Returns the id of the group that must own a new volume, so that Redis can write to it.
     /// `None` if the pod has an `fsGroup`, or the container changes the owner of the volume by
     /// itself.
-    pub(super) fn needed_group(&self) -> Option<u64> {
+    pub(super) fn needed_fs_group(&self) -> Option<u64> {
         let security_field = |field: &str| self.field_value(&format!("securityContext/{field}"));
         if security_field("fsGroup").is_some() {
             return None;
@@ -163,9 +167,9 @@ impl ManifestFacts<'_> {
         Some(if image.full().contains("alpine") { ALPINE_GROUP_ID } else { DEBIAN_GROUP_ID })
     }
 
-    /// Sets the `fsGroup` of the pod to [`Self::needed_group`].
+    /// Sets the `fsGroup` of the pod to [`Self::needed_fs_group`].
     pub(super) fn set_fs_group(&self) -> Option<Edit> {
-        self.set_in_pod("securityContext/fsGroup", self.needed_group()?)
+        self.set_in_pod("securityContext/fsGroup", self.needed_fs_group()?)
     }
 
     /// Returns the metadata and the spec of a new claim for the data.
@@ -182,7 +186,7 @@ impl ManifestFacts<'_> {
     /// Returns a volume of this name, and the edits that its claim needs. The volume uses the claim
     /// that is meant for this Redis, or else a new one.
     pub(super) fn claim_volume(&self, name: &str) -> Option<(Value, Vec<Edit>)> {
-        let object = self.object()?;
+        let object = self.redis_workload()?;
         let volume_on =
             |claim: &str| json!({"name": name, "persistentVolumeClaim": {"claimName": claim}});
 
@@ -211,7 +215,7 @@ impl ManifestFacts<'_> {
 
     /// Returns the DNS name of a pod of the server's StatefulSet.
     pub(super) fn pod_name(&self, server: &Server, ordinal: u64) -> Option<String> {
-        let object = self.set.get(&server.id.workload)?;
+        let object = self.objects.get(&server.id.workload)?;
         Some(format!("{}-{ordinal}.{}", object.name(), object.str_at("/spec/serviceName")?))
     }
 }
@@ -219,7 +223,7 @@ impl ManifestFacts<'_> {
 /// Edits of the command line and the settings of a server.
 impl ManifestFacts<'_> {
     /// Returns the program that the server runs: Sentinel or Redis.
-    fn runs(&self, server: &Server) -> StartedProgram {
+    fn program_of(&self, server: &Server) -> StartedProgram {
         if self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id) {
             StartedProgram::Sentinel
         } else {
@@ -229,8 +233,8 @@ impl ManifestFacts<'_> {
 
     /// Returns the lines of a command or script that start this server.
     fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
-        let program = self.runs(server);
-        let mut lines = self.lines(server);
+        let program = self.program_of(server);
+        let mut lines = self.command_and_file_lines(server);
         // A line of a script counts only if it is known to start the server. It may also be part
         // of a message, or of a file that nothing runs.
         lines.retain(|(_, place)| {
@@ -255,7 +259,7 @@ impl ManifestFacts<'_> {
 
     /// Returns the lines of a script that start this server: often one for the first pod and one
     /// for the others.
-    pub(super) fn script_lines(&self, server: &Server) -> Vec<(String, Place)> {
+    pub(super) fn start_lines_in_script(&self, server: &Server) -> Vec<(String, Place)> {
         let mut start_lines = self.start_lines(server);
         start_lines.retain(|(_, place)| is_inside_text(place));
         if !start_lines.is_empty() {
@@ -270,7 +274,7 @@ impl ManifestFacts<'_> {
             .flat_map(str::lines)
             .filter(|line| runs_arguments(line))
             .collect();
-        self.lines(server)
+        self.command_and_file_lines(server)
             .into_iter()
             .filter(|(line, place)| is_inside_text(place) && exec_lines.contains(&line.as_str()))
             .take(1)
@@ -349,7 +353,7 @@ impl ManifestFacts<'_> {
             self.append_to_line(server, &line, &place, &words.join(" "))
         };
         let script_edits: Vec<Edit> =
-            self.script_lines(server).into_iter().map(append_to).collect();
+            self.start_lines_in_script(server).into_iter().map(append_to).collect();
         if !script_edits.is_empty() {
             return Some(script_edits);
         }
@@ -387,7 +391,7 @@ impl ManifestFacts<'_> {
         let is_start_line =
             |word: &str| self.start_line(server).is_some_and(|(line, _)| line == word);
 
-        let has_script = !self.script_lines(server).is_empty() || words.any(is_start_line);
+        let has_script = !self.start_lines_in_script(server).is_empty() || words.any(is_start_line);
         if has_script {
             self.add_arguments(server, &[arguments])
         } else {
@@ -414,7 +418,9 @@ impl ManifestFacts<'_> {
             line.starts_with("sentinel monitor")
                 && monitor.is_none_or(|monitor| place.line == monitor.place.line)
         };
-        if let Some((_, place)) = self.lines(sentinel).into_iter().find(is_monitor_line) {
+        if let Some((_, place)) =
+            self.command_and_file_lines(sentinel).into_iter().find(is_monitor_line)
+        {
             Some(vec![Edit::Insert { place, lines: vec![format!("sentinel {name} yes")] }])
         } else {
             self.add_arguments(sentinel, &["--sentinel", name, "yes"])
@@ -432,14 +438,14 @@ impl ManifestFacts<'_> {
         let new_line = if runs_arguments(line) {
             format!("{line} {words}")
         } else {
-            with_arguments(line, self.runs(server), words).unwrap_or_else(|| line.to_owned())
+            with_arguments(line, self.program_of(server), words).unwrap_or_else(|| line.to_owned())
         };
         Edit::replace(place, "", line, new_line)
     }
 
     /// Changes a setting of Redis where it is written, or adds it to the config file or the command
     /// line.
-    pub(super) fn configure(&self, name: &str, value: &str) -> Option<Vec<Edit>> {
+    pub(super) fn set_redis_setting(&self, name: &str, value: &str) -> Option<Vec<Edit>> {
         let server = &self.redis.server;
         if let Some(setting) = server.config.setting(name) {
             return change_setting(self, setting, name, value);
@@ -479,7 +485,7 @@ fn change_setting(
 
     let mut edits = Vec::new();
     // Other start lines of a script may have the same argument.
-    for (line, place) in facts.lines(&facts.redis.server) {
+    for (line, place) in facts.command_and_file_lines(&facts.redis.server) {
         if is_inside_text(&place) && has_argument(&line, name, old_value) {
             edits.push(Edit::replace(&place, name, old_value, value));
         }
@@ -497,7 +503,7 @@ fn has_argument(line: &str, name: &str, value: &str) -> bool {
 /// Returns the location of some setting of the Redis under test that is a line of a config file.
 fn place_in_config_file(facts: &ManifestFacts<'_>) -> Option<Place> {
     let server = &facts.redis.server;
-    let lines = facts.lines(server);
+    let lines = facts.command_and_file_lines(server);
     for name in server.config.names() {
         let Some(setting) = server.config.setting(name) else { continue };
         let is_in_file = lines.iter().any(|(line, place)| {

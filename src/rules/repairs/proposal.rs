@@ -39,10 +39,10 @@ impl Proposal {
         }
 
         let rule = CauseRule::with_id(&finding.id)?;
-        let repair = rule.repair.or(rule.sketch)?;
+        let repair = rule.repair.or(rule.trial_repair)?;
         let edits = run_repair(
             repair,
-            &ObjectIndex::with_root(&set, facts.set.root),
+            &ObjectIndex::with_root(&set, facts.objects.root),
             facts.usage,
             finding,
         )?;
@@ -66,13 +66,13 @@ pub(super) fn is_correction(finding: &Finding) -> bool {
 }
 
 /// Whether the finding has a correction or a repair that a report may show.
-pub(super) fn is_advised(finding: &Finding) -> bool {
+pub(super) fn has_shown_repair(finding: &Finding) -> bool {
     is_correction(finding) || rule_if_shown(finding).is_some_and(|rule| rule.repair.is_some())
 }
 
 /// Whether a report may show the advice of the finding, and its rule has a trial repair.
-pub(super) fn is_sketched(finding: &Finding) -> bool {
-    rule_if_shown(finding).is_some_and(|rule| rule.sketch.is_some())
+pub(super) fn has_shown_trial_repair(finding: &Finding) -> bool {
+    rule_if_shown(finding).is_some_and(|rule| rule.trial_repair.is_some())
 }
 
 /// Adds the risks and preparations that the guard finds in a repair to the advice of its finding.
@@ -83,8 +83,8 @@ pub(in crate::rules) fn add_cautions(facts: &ManifestFacts<'_>, finding: &mut Fi
     // A trial repair may invent a value, so it is only used to check advice that its rule marks as
     // unsafe.
     let is_marked_unsafe = finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data);
-    let needs_trial_repair = is_marked_unsafe && is_sketched(finding);
-    if !needs_trial_repair && !is_advised(finding) {
+    let needs_trial_repair = is_marked_unsafe && has_shown_trial_repair(finding);
+    if !needs_trial_repair && !has_shown_repair(finding) {
         return;
     }
 
@@ -102,12 +102,12 @@ pub(in crate::rules) fn add_cautions(facts: &ManifestFacts<'_>, finding: &mut Fi
 /// meant to use.
 fn objects_to_repair(facts: &ManifestFacts<'_>) -> ManifestSet {
     let mut objects: Vec<&Object> =
-        facts.own_servers().filter_map(|server| facts.set.get(&server.id.workload)).collect();
+        facts.own_servers().filter_map(|server| facts.objects.get(&server.id.workload)).collect();
     if !facts.redis.data.volume.outlives_the_pod() {
         objects.extend(facts.intended_claim(&facts.redis.server));
     }
 
-    let objects = with_references(facts.set, objects);
+    let objects = with_references(facts.objects, objects);
     ManifestSet { objects: objects.into_iter().cloned().collect(), remarks: Vec::new() }
 }
 

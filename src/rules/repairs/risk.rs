@@ -57,7 +57,7 @@ pub(super) fn has_no_old_files(set: &ObjectIndex<'_>, old: &Redis, new: &Redis) 
 }
 
 /// Warns if `appendonly` changes, because Redis then ignores the files that it loaded before.
-pub(super) fn append_only(old: &Redis, new: &Redis) -> Option<String> {
+pub(super) fn changed_append_only(old: &Redis, new: &Redis) -> Option<String> {
     if !is_changed(old, new, "appendonly", "no") {
         return None;
     }
@@ -101,7 +101,7 @@ impl<'a> DataLocation<'a> {
 }
 
 /// Warns if Redis starts from other files, or from the data of a master.
-pub(super) fn other_data(
+pub(super) fn changed_initial_data(
     old_set: &ObjectIndex<'_>,
     old: &Redis,
     new_set: &ObjectIndex<'_>,
@@ -141,7 +141,7 @@ fn has_known_dir(redis: &Redis) -> bool {
 }
 
 /// Warns if a script no longer removes a file, so that Redis loads it.
-pub(super) fn kept_file(difference: &Difference) -> Option<String> {
+pub(super) fn file_no_longer_removed(difference: &Difference) -> Option<String> {
     let step = "Redis will load the files that its start removed until now. Back the data up, and \
                 check that they are not outdated.";
     let removes_less =
@@ -162,7 +162,7 @@ fn count_removals(field: Option<&Value>) -> usize {
 }
 
 /// Warns if Redis gets another `maxmemory-policy`, and the new one evicts keys.
-pub(super) fn eviction(old: &Redis, new: &Redis) -> Option<String> {
+pub(super) fn new_eviction_policy(old: &Redis, new: &Redis) -> Option<String> {
     const POLICY: &str = "maxmemory-policy";
     const NO_EVICTION: &str = "noeviction";
 
@@ -195,7 +195,7 @@ pub(super) fn lower_maxmemory(set: &ObjectIndex<'_>, old: &Redis, new: &Redis) -
 /// Warns if the workload gains a script that creates the first append-only file. The script does
 /// not replace an existing append-only file, which may be outdated. A test run never has such a
 /// file.
-pub(super) fn stale_file((old, new): (&Object, &Object)) -> Option<String> {
+pub(super) fn stale_append_only_file((old, new): (&Object, &Object)) -> Option<String> {
     // The mentions are counted, because a backup sidecar may name the file already.
     let count_mentions =
         |object: &Object| object.json.to_string().matches("appendonly.aof").count();
@@ -206,7 +206,7 @@ pub(super) fn stale_file((old, new): (&Object, &Object)) -> Option<String> {
 }
 
 /// Warns if the claim templates of a StatefulSet change, which the API server refuses.
-pub(super) fn claim_templates((old, new): (&Object, &Object)) -> Option<String> {
+pub(super) fn changed_claim_templates((old, new): (&Object, &Object)) -> Option<String> {
     let step = "The claim templates of a StatefulSet cannot change. Back the data up, delete the \
                 StatefulSet with `--cascade=orphan`, and then roll the change out.";
     (old.at("/spec/volumeClaimTemplates") != new.at("/spec/volumeClaimTemplates"))
@@ -214,7 +214,7 @@ pub(super) fn claim_templates((old, new): (&Object, &Object)) -> Option<String> 
 }
 
 /// Warns if the spec of a claim changes. The API server only lets a claim grow.
-pub(super) fn other_claim(difference: &Difference) -> Option<String> {
+pub(super) fn changed_claim(difference: &Difference) -> Option<String> {
     let size =
         |value: &Option<Value>| value.as_ref().and_then(Quantity::parse_limit).map(Quantity::units);
     let grows = difference.pointer.ends_with("/requests/storage")
@@ -241,7 +241,7 @@ pub(super) fn lower_memory_limit(old: Option<u64>, new: Option<u64>) -> Option<S
 }
 
 /// Warns if the image changes.
-pub(super) fn other_image(old: &Redis, new: &Redis) -> Option<String> {
+pub(super) fn changed_image(old: &Redis, new: &Redis) -> Option<String> {
     let step = "Another version may not read the data files of this one. Back the data up.";
     (old.server.id.image != new.server.id.image).then(|| step.into())
 }

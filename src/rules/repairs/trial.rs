@@ -10,7 +10,9 @@
 
 use super::{
     LineShift, concerned_redis,
-    proposal::{Proposal, is_advised, is_correction, is_sketched, with_references},
+    proposal::{
+        Proposal, has_shown_repair, has_shown_trial_repair, is_correction, with_references,
+    },
 };
 use crate::{
     base::redact::Redactor,
@@ -31,9 +33,9 @@ use std::{
 };
 
 /// Advice names at most this many of the findings that it causes in its own Redis.
-const MOST_NAMED: usize = 2;
+const MAX_NAMED_FINDINGS: usize = 2;
 /// Replaces the advice to turn eviction off, if the same Redis is also a cache.
-const FIX_BESIDE_A_CACHE: &str = "Move the data that must be kept to a Redis of its own. This one \
+const SEPARATE_REDIS_ADVICE: &str = "Move the data that must be kept to a Redis of its own. This one \
                                   is a cache, which needs eviction.";
 
 /// How the result of a trial changes the advice.
@@ -67,7 +69,7 @@ pub(crate) fn try_advice<'f>(
 ) {
     let findings: Vec<_> = findings
         .into_iter()
-        .filter(|(_, finding)| is_advised(finding) || is_sketched(finding))
+        .filter(|(_, finding)| has_shown_repair(finding) || has_shown_trial_repair(finding))
         .collect();
     if findings.is_empty() {
         return;
@@ -87,7 +89,7 @@ pub(crate) fn try_advice<'f>(
             Some(TrialOutcome::DefeatsCache) => {
                 let is_safe_for_existing_data = true;
                 finding.fix =
-                    Some(Fix::advice(FIX_BESIDE_A_CACHE.to_owned(), is_safe_for_existing_data));
+                    Some(Fix::advice(SEPARATE_REDIS_ADVICE.to_owned(), is_safe_for_existing_data));
             }
             Some(TrialOutcome::CausesError) => finding.fix = None,
             None => {}
@@ -116,7 +118,7 @@ fn run_trials(
     });
 
     // Overlays get the same advice for a line of their base, so each edit is tried once.
-    let advice_by_edit: HashMap<_, &FollowedAdvice<'_>> =
+    let advice_by_edit: HashMap<_, &AppliedAdvice<'_>> =
         applied_advice.iter().flatten().map(|advice| (&advice.edit_key, advice)).collect();
     let advice_by_edit = Vec::from_iter(advice_by_edit);
     let affected = parallel_map(&advice_by_edit, |(edit_key, advice)| {
@@ -249,8 +251,10 @@ impl<'t> RedisSite<'t> {
         let roles = &self.deployment.roles;
 
         let mut objects = self.workloads();
-        let peers =
-            roles.redis.iter().filter(|other| follows(other, redis) || follows(redis, other));
+        let peers = roles
+            .redis
+            .iter()
+            .filter(|other| is_replica_of(other, redis) || is_replica_of(redis, other));
         objects.extend(peers.filter_map(|peer| self.set.get(&peer.server.id.workload)));
 
         let workload_keys: Vec<_> = objects.iter().map(|workload| workload.key()).collect();
@@ -285,7 +289,7 @@ impl<'t> RedisSite<'t> {
 }
 
 /// Whether `replica` names `master`, in the same namespace, as its master.
-fn follows(replica: &Redis, master: &Redis) -> bool {
+fn is_replica_of(replica: &Redis, master: &Redis) -> bool {
     replica.replicates
         && replica.server.id.workload.namespace == master.server.id.workload.namespace
         && replica.server.names_as_master(&master.server)
@@ -339,7 +343,7 @@ fn nearest_written_field(object: &Object, mut field_pointer: &str) -> Option<Wri
 }
 
 /// Advice that was applied in memory to the Redis of its finding.
-struct FollowedAdvice<'t> {
+struct AppliedAdvice<'t> {
     site: RedisSite<'t>,
     finding: &'t Finding,
     changes: Vec<TracedChange>,
@@ -364,7 +368,7 @@ struct AdviceTrials<'t> {
     site_indices: HashMap<(&'t str, String), usize>,
     /// The site index and the rule id of each warning and error. Such a site gets that rule's
     /// advice itself, so it needs no warning about a shared line.
-    advised: HashSet<(usize, String)>,
+    sites_with_own_advice: HashSet<(usize, String)>,
     /// The fields that get their value from each line.
     fields_by_line: OnceLock<HashMap<Place, Vec<SiteField<'t>>>>,
 }
@@ -390,14 +394,14 @@ impl<'t> AdviceTrials<'t> {
             config,
             sites,
             site_indices,
-            advised: HashSet::new(),
+            sites_with_own_advice: HashSet::new(),
             fields_by_line: OnceLock::new(),
         };
         for &(system, finding) in findings {
             if !finding.is_hint
                 && let Some(site_index) = trials.site_index_of(system, finding)
             {
-                trials.advised.insert((site_index, finding.id.clone()));
+                trials.sites_with_own_advice.insert((site_index, finding.id.clone()));
             }
         }
         trials
@@ -417,7 +421,7 @@ impl<'t> AdviceTrials<'t> {
     }
 
     /// Applies the advice of a finding to its own Redis. `None` if the advice cannot be applied.
-    fn try_on_own_site(&self, system: &str, finding: &'t Finding) -> Option<FollowedAdvice<'t>> {
+    fn try_on_own_site(&self, system: &str, finding: &'t Finding) -> Option<AppliedAdvice<'t>> {
         let site = self.sites[self.site_index_of(system, finding)?];
         let before = site.relevant_objects();
         let usage = self.config.usage(&site.deployment.applications, site.redis);
@@ -437,7 +441,7 @@ impl<'t> AdviceTrials<'t> {
             changes.iter().map(|change| (&change.written, &change.difference.after)).collect();
         let edit_key = format!("{} {release:?} {lines:?}", finding.id);
 
-        Some(FollowedAdvice { site, finding, changes, edit_key, caused })
+        Some(AppliedAdvice { site, finding, changes, edit_key, caused })
     }
 
     /// Returns the findings that the changes cause at a site. `before` holds the relevant objects
@@ -472,7 +476,7 @@ impl<'t> AdviceTrials<'t> {
 
     /// Returns the sites that read a changed line and may suffer from the change. It skips the
     /// sites that have the same finding themselves.
-    fn try_on_other_sites(&self, advice: &FollowedAdvice<'t>) -> Vec<AffectedSite<'t>> {
+    fn try_on_other_sites(&self, advice: &AppliedAdvice<'t>) -> Vec<AffectedSite<'t>> {
         let mut changes_by_site = self.changes_by_site(advice);
         if changes_by_site.is_empty() {
             return Vec::new();
@@ -502,7 +506,7 @@ impl<'t> AdviceTrials<'t> {
 
     /// Returns how the edited lines change the objects of each site without this finding, by the
     /// index of the site.
-    fn changes_by_site(&self, advice: &FollowedAdvice<'t>) -> BTreeMap<usize, Vec<Difference>> {
+    fn changes_by_site(&self, advice: &AppliedAdvice<'t>) -> BTreeMap<usize, Vec<Difference>> {
         let mut changes = BTreeMap::<usize, Vec<Difference>>::new();
         for TracedChange { difference, written } in &advice.changes {
             let Some(written) = written else { continue };
@@ -518,8 +522,9 @@ impl<'t> AdviceTrials<'t> {
                 // text is exempt, because each ConfigMap may hold the same file under another key.
                 let is_same_field = field.pointer == written.pointer || was_text;
                 let has_same_value = field.object.at(&pointer) == difference.before.as_ref();
-                let has_own_advice =
-                    self.advised.contains(&(field.site_index, advice.finding.id.clone()));
+                let has_own_advice = self
+                    .sites_with_own_advice
+                    .contains(&(field.site_index, advice.finding.id.clone()));
                 if is_same_field && has_same_value && !has_own_advice {
                     let key = field.object.key();
                     let change = Difference { key, pointer, ..difference.clone() };
@@ -554,7 +559,7 @@ impl<'t> AdviceTrials<'t> {
         &self,
         site: RedisSite<'t>,
         mut changes: Vec<Difference>,
-        advice: &FollowedAdvice<'t>,
+        advice: &AppliedAdvice<'t>,
     ) -> Option<AffectedSite<'t>> {
         // The site also gets each object that the advice adds, in its own namespace. The
         // difference for such an object has an empty pointer.
@@ -591,7 +596,7 @@ fn apply_changes(before: &ManifestSet, changes: &[Difference]) -> ManifestSet {
     after
 }
 
-impl FollowedAdvice<'_> {
+impl AppliedAdvice<'_> {
     /// Decides what becomes of the advice. `affected` holds the sites that share an edited line.
     fn outcome(&self, affected: &[AffectedSite<'_>]) -> TrialOutcome {
         if is_correction(self.finding)
@@ -608,7 +613,7 @@ impl FollowedAdvice<'_> {
         let mut sentences: String = self
             .caused
             .iter()
-            .take(MOST_NAMED)
+            .take(MAX_NAMED_FINDINGS)
             .map(|caused| self.describe_caused(caused))
             .collect();
         if let Some(warning) = self.describe_shared_line(affected) {
@@ -681,7 +686,7 @@ impl FollowedAdvice<'_> {
 
     /// Names the Redis of a site, with its deployment if that is not the one of the advice.
     fn name_of(&self, site: &RedisSite<'_>) -> String {
-        let subject = site.own_workload().map(Object::subject).unwrap_or_default();
+        let subject = site.own_workload().map(Object::report_name).unwrap_or_default();
         if site.deployment.name == self.site.deployment.name {
             subject
         } else {

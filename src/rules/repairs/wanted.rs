@@ -272,7 +272,11 @@ impl RepairGoal {
 
     /// Requires that workloads with another memory limit than `workload` keep their settings. A
     /// `maxmemory` that suits `workload` does not suit them, although all may read one config file.
-    pub(super) fn spare_other_sizes(&mut self, before: &Rendering, workload: &ObjectKey) {
+    pub(super) fn spare_workloads_with_other_limit(
+        &mut self,
+        before: &Rendering,
+        workload: &ObjectKey,
+    ) {
         let index = ObjectIndex::new(&before.set);
         let limit =
             |key: &ObjectKey| before.redis(key).and_then(|redis| redis.memory_limit(&index));
@@ -285,7 +289,7 @@ impl RepairGoal {
         );
     }
 
-    pub(super) fn has_claim(&self) -> bool {
+    pub(super) fn wants_claim(&self) -> bool {
         matches!(self.wants.first(), Some(Want::Claim { .. }))
     }
 
@@ -293,7 +297,7 @@ impl RepairGoal {
     ///
     /// `enables_persistence` says that the new values switch persistence on. Such values may change
     /// all the settings and fields that belong to persistence.
-    pub(super) fn explains(
+    pub(super) fn allows_all_changes(
         &self,
         before: &Rendering,
         after: &Rendering,

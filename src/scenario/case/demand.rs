@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// The number of Redis and Sentinel pods that fit on a small cluster at once, if each requests
 /// [`MAX_MILLICORES_PER_POD`] and [`MAX_BYTES_PER_POD`].
-const PODS_ON_FEW_NODES: usize = 8;
+const MAX_PODS_ON_SMALL_CLUSTER: usize = 8;
 /// The most CPU that a small deployment may request per Redis or Sentinel pod.
 const MAX_MILLICORES_PER_POD: u64 = 450;
 /// The most memory that a small deployment may request per Redis or Sentinel pod: 1.5 GiB.
@@ -150,7 +150,7 @@ impl NodeDemand {
             }
         }
 
-        Self { large_cases, is_crowded: total_pods.min(pod_limit) > PODS_ON_FEW_NODES }
+        Self { large_cases, is_crowded: total_pods.min(pod_limit) > MAX_PODS_ON_SMALL_CLUSTER }
     }
 
     /// Records that the case with this index has its final result.

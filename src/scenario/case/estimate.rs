@@ -26,7 +26,7 @@ const LONG_WAIT: Duration = Duration::from_secs(30);
 /// The time for nodes to stop and come back.
 const NODE_RESTART_TIME: Duration = Duration::from_secs(15);
 /// The longest wait that a step accepts.
-const LONGEST_WAIT: Duration = Duration::from_hours(24);
+const MAX_WAIT: Duration = Duration::from_hours(24);
 
 /// Estimates the time from the first step to the last.
 pub(crate) async fn expected_time(case: &Case) -> Duration {
@@ -62,9 +62,7 @@ impl Case {
     /// event that runs only on request, such as one that fills Redis.
     pub(crate) fn is_long(&self) -> bool {
         let wait = self.total_stated_wait();
-        self.is_tagged("long")
-            || wait >= LONG_WAIT
-            || self.injected_events().any(Event::is_on_request)
+        self.is_tagged("long") || wait >= LONG_WAIT || self.injected_events().any(Event::is_opt_in)
     }
 
     /// Counts the injected events that replace the pods by the workload's update strategy.
@@ -85,7 +83,7 @@ fn stated_wait(step: &Step) -> Option<Duration> {
     // In a `Then` step, the `{wait}` parameter includes the word "for".
     let text = Property::Lasts.last_argument(step)?.trim_start_matches(" for ");
     let wait = duration(text).ok()?;
-    Some(wait.min(LONGEST_WAIT))
+    Some(wait.min(MAX_WAIT))
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use crate::{
         spec::{Property, Scenario},
     },
     report::evidence::slug,
-    survival::{events::EventNeeds, run::unmet_need},
+    survival::{events::EventNeeds, run::why_event_cannot_happen},
     targets::{Target, TargetError, image::Replacement},
     verdicts::survival,
 };
@@ -35,7 +35,7 @@ use async_trait::async_trait;
 pub(crate) use demand::NodeDemand;
 pub(crate) use estimate::expected_time;
 pub use sharing::{DISRUPTIVE, Environments, Places, SHARED, order};
-pub(crate) use sharing::{EVENT_PODS_PER_JOB, WAITS, order_on};
+pub(crate) use sharing::{EVENT_PODS_PER_JOB, WAITS_TAG, order_for_cluster};
 pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
 pub(crate) use subject::{ExporterCrash, FirstStart, OldManifests, SubjectParts};
@@ -43,13 +43,13 @@ pub use subject::{Rendered, Subject, Variant};
 
 /// The tag of scenarios which guarantee that the manifests start. If a pod does not start, these
 /// scenarios count as violated, and all other scenarios as blocked.
-pub(crate) const DEPLOYS: &str = "deploys";
+pub(crate) const DEPLOYS_TAG: &str = "deploys";
 /// The tag of scenarios which guarantee that metrics can be scraped. An exporter that crashes
 /// violates them.
-pub(crate) const METRICS: &str = "metrics";
+pub(crate) const METRICS_TAG: &str = "metrics";
 /// The tag of scenarios that test a guarantee in an additional way. In a test program they form a
 /// test that is marked as ignored.
-pub(crate) const VARIANT: &str = "variant";
+pub(crate) const VARIANT_TAG: &str = "variant";
 
 const MAX_SLUG_LENGTH: usize = 80;
 
@@ -244,7 +244,7 @@ impl Case {
             return false;
         }
 
-        let representatives = subject.sets.get_or_init(|| {
+        let representatives = subject.representatives.get_or_init(|| {
             sets::SetRepresentatives::choose(&ObjectIndex::new(&set), |redis| {
                 subject.config.usage(&applications, redis)
             })
@@ -252,13 +252,13 @@ impl Case {
         for remark in &representatives.remarks {
             subject.remark(remark);
         }
-        !representatives.runs(redis, event)
+        !representatives.runs_event_on(redis, event)
     }
 
     /// Returns the other Redis servers of the replication set for which the result of this case
     /// counts.
     pub(crate) fn represented_redis(&self) -> Vec<ContainerId> {
-        match (self.subject.sets.get(), self.redis, self.tagged_event()) {
+        match (self.subject.representatives.get(), self.redis, self.tagged_event()) {
             (Some(representatives), Some(redis), Some(event)) => {
                 representatives.represented_by(redis, event)
             }
@@ -300,7 +300,7 @@ impl Case {
         let roles = Roles::of(&set);
         let redis_index = self.redis.unwrap_or(0);
         let Some(redis) = roles.redis.get(redis_index) else { return false };
-        if unmet_need(&roles, redis, event).is_some() {
+        if why_event_cannot_happen(&roles, redis, event).is_some() {
             return false;
         }
 

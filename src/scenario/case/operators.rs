@@ -62,7 +62,7 @@ pub(crate) async fn resolve(
         return Ok(Arc::clone(subject));
     }
 
-    original.teach_secrets(redactor);
+    original.register_secrets(redactor);
     let resources: Vec<&Object> =
         untested.iter().filter_map(|entry| entry.resource(&original)).collect();
 
@@ -79,7 +79,7 @@ pub(crate) async fn resolve(
     }
 
     let old_set = discovery.resolve_old_manifests(&resources, &operator_keys).await?;
-    Ok(subject.with_sets(set, old_set, untested))
+    Ok(subject.with_manifests(set, old_set, untested))
 }
 
 fn without_objects(set: &ManifestSet, keys: &BTreeSet<ObjectKey>) -> ManifestSet {
@@ -182,7 +182,7 @@ impl OperatorDiscovery<'_> {
         let Some(original) = self.subject.all_old_manifests().await.transpose()? else {
             return Ok(None);
         };
-        original.teach_secrets(self.redactor);
+        original.register_secrets(self.redactor);
         let old_resources: Vec<&Object> = original
             .objects
             .iter()
@@ -234,7 +234,8 @@ impl OperatorDiscovery<'_> {
         let applied_at = Instant::now();
         for outcome in &mut outcomes {
             if outcome.failure.is_none() {
-                outcome.failure = self.collect(target, set, outcome.resource, applied_at).await?;
+                outcome.failure =
+                    self.collect_created_objects(target, set, outcome.resource, applied_at).await?;
             }
         }
         Ok(outcomes)
@@ -291,7 +292,7 @@ impl OperatorDiscovery<'_> {
 
     /// Waits for the objects of an applied resource and adds them to the set. Returns the reason if
     /// they include no Redis or Sentinel.
-    async fn collect(
+    async fn collect_created_objects(
         &self,
         target: &dyn Target,
         set: &mut ManifestSet,
@@ -299,7 +300,7 @@ impl OperatorDiscovery<'_> {
         applied_at: Instant,
     ) -> Result<Option<String>, TargetError> {
         let mut created = await_objects(target, resource, applied_at).await?;
-        created.teach_secrets(self.redactor);
+        created.register_secrets(self.redactor);
 
         let workloads: Vec<String> =
             Roles::of(&created).servers().map(|server| server.id.workload.to_string()).collect();

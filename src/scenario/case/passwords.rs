@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// Words that steps use as passwords that must be refused. They are not redacted, because removing
 /// "wrong" from the name "a wrong password is refused" would hide no secret.
-const ADJECTIVES: [&str; 8] =
+const PLACEHOLDER_PASSWORDS: [&str; 8] =
     ["wrong", "bad", "invalid", "incorrect", "old", "new", "other", "another"];
 
 /// Redacts the passwords of a system's features and manifests in the names of its cases, if the
@@ -21,12 +21,12 @@ pub(super) async fn hide_in_names(mut cases: Vec<Case>) -> Vec<Case> {
 
         let subject = Arc::clone(&system_cases[0].subject);
         let redactor = Redactor::default();
-        redactor.learn_names(ADJECTIVES);
+        redactor.learn_names(PLACEHOLDER_PASSWORDS);
         // If the manifests cannot be read, the first step of each scenario reports that.
         if let Ok(set) = subject.manifests().await {
-            set.teach_secrets(&redactor);
+            set.register_secrets(&redactor);
         }
-        subject.teach_secrets(&redactor);
+        subject.register_secrets(&redactor);
 
         for case in system_cases {
             redact_names(case, &redactor);

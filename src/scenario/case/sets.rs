@@ -126,7 +126,7 @@ impl SetRepresentatives {
             return None;
         }
 
-        let subject = index.get(&tested_id.workload)?.subject();
+        let subject = index.get(&tested_id.workload)?.report_name();
         let others = others.join(", ");
         Some(format!(
             "{subject} is tested in the place of {others}: they are one set, and configured \
@@ -135,7 +135,7 @@ impl SetRepresentatives {
     }
 
     /// Whether the event runs on the Redis at this position.
-    pub(super) fn runs(&self, position: usize, event: Event) -> bool {
+    pub(super) fn runs_event_on(&self, position: usize, event: Event) -> bool {
         self.members
             .get(position)
             .and_then(|member| member.representative(event))
@@ -168,7 +168,7 @@ impl SetRepresentatives {
 
     /// Returns the workload under which the report lists the failover of this Redis. `None` if it
     /// is listed under the Redis itself.
-    pub(crate) fn failover_under(&self, position: usize) -> Option<String> {
+    pub(crate) fn failover_representative(&self, position: usize) -> Option<String> {
         let tested = self.members.get(position)?.for_set_events;
         (tested != position).then(|| self.workload_name(tested))
     }

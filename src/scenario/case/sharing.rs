@@ -32,7 +32,7 @@ pub const DISRUPTIVE: &str = "disruptive";
 pub const SHARED: &str = "shared";
 /// The tag of scenarios that mostly wait for delays that the manifests or their defaults impose.
 /// They put no load on the machine, so they run beside the others.
-pub(crate) const WAITS: &str = "waits";
+pub(crate) const WAITS_TAG: &str = "waits";
 /// When load is counted, this many pods of a scenario that injects an event, such as a failover,
 /// count as one pod. They run without applications and exporters, and mostly wait for their probes.
 pub(crate) const EVENT_PODS_PER_JOB: usize = 3;
@@ -43,7 +43,7 @@ impl Case {
     pub fn manner(&self) -> Manner {
         let disturbs_cluster = self.is_tagged(DISRUPTIVE)
             || self.scenario.steps.any_has(Property::DisturbsCluster)
-            || self.injected_at_least_in_part().any(|event| event.spec().disruptive);
+            || self.injected_at_least_in_part().any(|event| event.spec().disrupts_nodes);
 
         if disturbs_cluster {
             Manner::Disturbs
@@ -226,12 +226,15 @@ impl Environments {
 /// 5. The rest. Those that deploy more and take longer come first: a late start means a late end.
 pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
     let can_remove_nodes = false;
-    order_on(cases, can_remove_nodes).await
+    order_for_cluster(cases, can_remove_nodes).await
 }
 
 /// Like [`order`]. If the cluster can remove nodes during the run, the cases that need all nodes
 /// come before those that fit on a few.
-pub(crate) async fn order_on(cases: &[Case], can_remove_nodes: bool) -> Vec<(usize, usize)> {
+pub(crate) async fn order_for_cluster(
+    cases: &[Case],
+    can_remove_nodes: bool,
+) -> Vec<(usize, usize)> {
     let mut keys = Vec::with_capacity(cases.len());
     for (index, case) in cases.iter().enumerate() {
         keys.push(CaseOrderKey::new(index, case, can_remove_nodes).await);
@@ -242,7 +245,7 @@ pub(crate) async fn order_on(cases: &[Case], can_remove_nodes: bool) -> Vec<(usi
     let mut started_environments = BTreeSet::new();
     for key in keys {
         let Reverse(mut weight) = key.weight;
-        if cases[key.index].is_tagged(WAITS) {
+        if cases[key.index].is_tagged(WAITS_TAG) {
             weight = 0;
         } else if let Some(sharing_key) = key.sharing_key {
             let is_first_user = started_environments.insert(sharing_key);
@@ -530,7 +533,7 @@ spec:
             &["Given the manifests", "Then its image is \"redis:7\""],
         ];
         let cases = steps.map(|steps| heavy(&[]).with_steps(steps));
-        assert_eq!(order_on(&cases, true).await, [4, 3, 2, 1, 0].map(|index| (index, 3)));
-        assert_eq!(order_on(&cases, false).await, [4, 2, 1, 0, 3].map(|index| (index, 3)));
+        assert_eq!(order_for_cluster(&cases, true).await, [4, 3, 2, 1, 0].map(|index| (index, 3)));
+        assert_eq!(order_for_cluster(&cases, false).await, [4, 2, 1, 0, 3].map(|index| (index, 3)));
     }
 }

@@ -52,7 +52,7 @@ pub enum Variant {
 #[derive(Clone, Debug)]
 pub(crate) struct ExporterCrash {
     /// The hashes of the manifests with which it crashed. It may run in another variant.
-    pub(crate) manifests: BTreeMap<String, String>,
+    pub(crate) manifest_hashes: BTreeMap<String, String>,
     pub(crate) exporter: WithoutProgram,
     pub(crate) cause: Cause,
     pub(crate) places: Vec<Place>,
@@ -79,7 +79,7 @@ type FirstStarts = BTreeMap<(Option<usize>, usize), Arc<Mutex<FirstStart>>>;
 pub(crate) struct OldManifests {
     pub(crate) path: PathBuf,
     /// Whether they already include their own version of the objects of `--with`.
-    pub(crate) is_supplied: bool,
+    pub(crate) has_supplied_objects: bool,
 }
 
 /// Describes a system that has several paths, has variants, or is a variant.
@@ -105,13 +105,13 @@ pub struct Subject {
     /// How the manifests are read, and what they and the features may access.
     pub(crate) options: LoadOptions,
     /// The paths of `--with`. They supply objects that the system lacks, such as Secrets.
-    with: Vec<PathBuf>,
+    supplied_paths: Vec<PathBuf>,
     pub(crate) parts: SubjectParts,
     upgrade_from: Option<OldManifests>,
     run_applications: Option<RunApplications>,
 
     /// The system's manifests together with the objects of `--with`.
-    supplied: OnceCell<Rendered>,
+    applied_manifests: OnceCell<Rendered>,
     /// Every path that was rendered so far.
     rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
     releases: OnceLock<Arc<Releases>>,
@@ -134,7 +134,7 @@ pub struct Subject {
     workers: OnceCell<Arc<Workers>>,
     /// Which Redis is tested in the place of others that are configured alike. Unset if each Redis
     /// has its own run of every event.
-    pub(crate) sets: OnceLock<SetRepresentatives>,
+    pub(crate) representatives: OnceLock<SetRepresentatives>,
 }
 
 impl Subject {
@@ -157,13 +157,14 @@ impl Subject {
 
     /// Returns the same system with these manifests in place of the contents of its files.
     /// `old_set` replaces the manifests from before an upgrade.
-    pub(super) fn with_sets(
+    pub(super) fn with_manifests(
         &self,
         set: ManifestSet,
         old_set: Option<ManifestSet>,
         untested: Vec<Untested>,
     ) -> Arc<Self> {
-        let old = self.upgrade_from.clone().map(|old| OldManifests { is_supplied: true, ..old });
+        let old =
+            self.upgrade_from.clone().map(|old| OldManifests { has_supplied_objects: true, ..old });
         let mut rendered: BTreeMap<PathBuf, Rendered> = BTreeMap::new();
         if let Some(old) = &old
             && let Some(old_set) = old_set
@@ -172,7 +173,7 @@ impl Subject {
         }
 
         Arc::new(Self {
-            supplied: OnceCell::from(Ok(Arc::new(set))),
+            applied_manifests: OnceCell::from(Ok(Arc::new(set))),
             rendered: Mutex::new(rendered),
             releases: self.releases.clone(),
             untested: Some(untested),
@@ -181,7 +182,7 @@ impl Subject {
             remarks: BTreeSet::from_iter(self.remarks()).into(),
             ..Self::unrendered(
                 self.system.clone(),
-                self.with.clone(),
+                self.supplied_paths.clone(),
                 old,
                 self.config.clone(),
                 self.options.clone(),
@@ -202,10 +203,10 @@ impl Subject {
             system,
             config,
             options,
-            with,
+            supplied_paths: with,
             parts: SubjectParts::default(),
             upgrade_from,
-            supplied: OnceCell::new(),
+            applied_manifests: OnceCell::new(),
             rendered: Mutex::default(),
             releases: OnceLock::new(),
             remarks: std::sync::Mutex::default(),
@@ -218,7 +219,7 @@ impl Subject {
             applications: OnceCell::new(),
             run_applications: None,
             workers: OnceCell::new(),
-            sets: OnceLock::new(),
+            representatives: OnceLock::new(),
         }
     }
 
@@ -237,9 +238,9 @@ impl Subject {
     /// Remembers a crash, so that later scenarios can leave the exporter out.
     pub(crate) fn record_crash(&self, crash: ExporterCrash) {
         let mut crashes = lock(&self.crashes);
-        let is_known = crashes
-            .iter()
-            .any(|known| known.manifests == crash.manifests && known.exporter == crash.exporter);
+        let is_known = crashes.iter().any(|known| {
+            known.manifest_hashes == crash.manifest_hashes && known.exporter == crash.exporter
+        });
         if !is_known {
             crashes.push(crash);
         }
@@ -262,7 +263,7 @@ impl Subject {
 
     /// Returns the manifests that are applied: the system's own, with the objects of `--with`.
     pub async fn manifests(&self) -> Rendered {
-        let rendered = self.supplied.get_or_init(|| async {
+        let rendered = self.applied_manifests.get_or_init(|| async {
             let own = self.render(&self.system.manifests).await?;
             self.add_supplied_objects(own).await
         });
@@ -272,14 +273,14 @@ impl Subject {
     /// Adds the objects of `--with` to a set. They replace objects of the same name, unless the set
     /// is a variant that changes those objects.
     pub(crate) async fn add_supplied_objects(&self, set: Arc<ManifestSet>) -> Rendered {
-        if self.with.is_empty() {
+        if self.supplied_paths.is_empty() {
             return Ok(set);
         }
 
         let base = self.render(&self.system.manifests).await?;
         let mut combined = set.as_ref().clone();
-        for path in &self.with {
-            let additions = self.render_with_path(path, &set).await?;
+        for path in &self.supplied_paths {
+            let additions = self.render_supplied_path(path, &set).await?;
             for object in &additions.objects {
                 let key = object.key();
                 if let Some(in_variant) = set.get(&key)
@@ -301,7 +302,7 @@ impl Subject {
 
     /// Renders a path of `--with`. Objects without a namespace get the one that was inferred for
     /// `set`.
-    async fn render_with_path(&self, path: &Path, set: &ManifestSet) -> Rendered {
+    async fn render_supplied_path(&self, path: &Path, set: &ManifestSet) -> Rendered {
         let mut additions = self.render(path).await?;
         if let Some((namespace, evidence)) = set.inferred_namespace() {
             for object in &mut Arc::make_mut(&mut additions).objects {
@@ -317,7 +318,8 @@ impl Subject {
         let releases = self.releases();
         let has_releases =
             releases.is_some_and(|releases| !releases.is_empty() || !releases.declared.is_empty());
-        if self.with.is_empty() || has_releases || self.options.charts.namespace.is_some() {
+        if self.supplied_paths.is_empty() || has_releases || self.options.charts.namespace.is_some()
+        {
             return;
         }
         set.infer_namespace(releases.is_some_and(|releases| releases.is_kustomized));
@@ -389,7 +391,10 @@ impl Subject {
 
     /// Returns the applied manifests in the form in which suggested fixes are tried on them. `None`
     /// if they cannot be read.
-    pub(crate) async fn reader(&self, redactor: &Redactor) -> Option<rules::TrialDeployment> {
+    pub(crate) async fn trial_deployment(
+        &self,
+        redactor: &Redactor,
+    ) -> Option<rules::TrialDeployment> {
         let set = self.manifests().await.ok()?;
         let applications = self.applications().await;
         Some(rules::TrialDeployment {
@@ -415,7 +420,7 @@ impl Subject {
     }
 
     /// Returns all objects as an upgrade over `old` applies them. `None` if they are those of
-    /// [`Self::manifests`].
+    /// [`Self::manifest_hashes`].
     pub(crate) async fn upgraded_over(
         &self,
         old: &ManifestSet,
@@ -448,9 +453,9 @@ impl Subject {
 
     async fn render_old(&self, old: &OldManifests) -> Result<ManifestSet, Arc<ManifestError>> {
         let mut set = self.render(&old.path).await?.as_ref().clone();
-        if !old.is_supplied {
-            for path in &self.with {
-                let additions = self.render_with_path(path, &set).await?;
+        if !old.has_supplied_objects {
+            for path in &self.supplied_paths {
+                let additions = self.render_supplied_path(path, &set).await?;
                 set.objects.retain(|object| additions.get(&object.key()).is_none());
                 set.objects.extend(additions.objects.iter().cloned());
             }
@@ -512,7 +517,7 @@ impl Subject {
 
     /// Registers the secrets in the system's Helm values, custom features and variants with the
     /// redactor. Releases are included only if they are already rendered.
-    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+    pub(crate) fn register_secrets(&self, redactor: &Redactor) {
         self.options.charts.register_secrets(redactor, self.options.root());
         if self.config.systems.own.contains_key(&self.system.name) {
             for document in &self.system.documents {
@@ -523,7 +528,7 @@ impl Subject {
             releases.register_secrets(redactor);
         }
         for variant in self.parts.variants.values() {
-            variant.teach_secrets(redactor);
+            variant.register_secrets(redactor);
         }
     }
 
@@ -593,8 +598,9 @@ impl Subject {
     /// Returns the errors that were repaired in the copy of the manifests on which scenarios run.
     /// Empty if they run on the user's own files.
     pub(crate) fn repaired_errors(&self) -> Vec<Finding> {
-        let start_errors = self.starts.repaired_faults().into_iter().map(rules::repaired_in_copy);
-        let build_errors = self.build_repairs().iter().map(rules::repaired_build);
+        let start_errors =
+            self.starts.repaired_faults().into_iter().map(rules::mark_repaired_in_copy);
+        let build_errors = self.build_repairs().iter().map(rules::repaired_build_finding);
         build_errors.chain(start_errors).collect()
     }
 

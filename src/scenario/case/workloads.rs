@@ -31,7 +31,7 @@ impl Case {
     /// Returns the workloads that the case may start from this set, as a report names them.
     pub(crate) async fn started_workloads(&self, set: &ManifestSet) -> Vec<String> {
         let objects = self.deployed_objects(set).await;
-        objects.iter().filter(|object| object.starts_pods()).map(Object::subject).collect()
+        objects.iter().filter(|object| object.starts_pods()).map(Object::report_name).collect()
     }
 
     /// Returns the objects that the case may deploy from this set.
@@ -40,7 +40,7 @@ impl Case {
         let mut left_out = self.excluded_workloads(set);
         // A system that comes with the program knows which workloads belong to it.
         if let Some(system) = self.built_in() {
-            let related = (system.related)(set, &roles);
+            let related = (system.related_workloads)(set, &roles);
             left_out.extend(set.unrelated(&roles, &related));
         }
 

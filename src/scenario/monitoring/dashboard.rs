@@ -1,9 +1,9 @@
 //! Finds Grafana dashboards and extracts the Prometheus queries of their panels, for the steps that
 //! check monitoring.
 //!
-//! A dashboard is either in a ConfigMap, or in the file at [`FILE`]. That path comes from the
-//! specification of a built-in system, which is one of the designs whose scenarios ship with this
-//! program.
+//! A dashboard is either in a ConfigMap, or in the file at [`DASHBOARD_FILE`]. That path comes from
+//! the specification of a built-in system, which is one of the designs whose scenarios ship with
+//! this program.
 
 use super::{Selector, promql::LabelCondition};
 use crate::manifest::{ManifestSet, Place, json::list, pointer};
@@ -14,7 +14,7 @@ use std::{
 };
 
 /// Where the specification puts the dashboard, relative to the root of the repository.
-const FILE: &str = "infrastructure/grafana/redis-cache-dashboard.json";
+const DASHBOARD_FILE: &str = "infrastructure/grafana/redis-cache-dashboard.json";
 /// How many folders below that root the specification puts the manifests.
 const MANIFESTS_DEPTH: usize = 3;
 
@@ -86,7 +86,8 @@ impl Dashboard {
         for folder in manifests.ancestors().take(levels_to_root + 1) {
             // Try the whole path, then the path without its first folder, then the bare name.
             for skipped_folders in [0, 1, 2] {
-                let relative: PathBuf = Path::new(FILE).iter().skip(skipped_folders).collect();
+                let relative: PathBuf =
+                    Path::new(DASHBOARD_FILE).iter().skip(skipped_folders).collect();
                 let file = folder.join(relative);
                 if file.is_file() {
                     return Some(file);
@@ -98,7 +99,7 @@ impl Dashboard {
 
     /// Returns the name of the dashboard file, without its folders.
     pub(crate) fn file_name() -> &'static Path {
-        Path::new(FILE.rsplit('/').next().unwrap_or(FILE))
+        Path::new(DASHBOARD_FILE.rsplit('/').next().unwrap_or(DASHBOARD_FILE))
     }
 
     /// Returns the selectors of all queries, each with the title of its panel.
@@ -234,7 +235,7 @@ mod tests {
     fn the_file_is_found_in_a_neighbouring_folder_but_not_outside_the_repository() {
         let root = tempfile::tempdir().expect("a folder");
         let (manifests, file) =
-            (root.path().join("infrastructure/kubernetes/redis"), root.path().join(FILE));
+            (root.path().join("infrastructure/kubernetes/redis"), root.path().join(DASHBOARD_FILE));
         for folder in [&manifests, file.parent().expect("a folder")] {
             std::fs::create_dir_all(folder).expect("created");
         }

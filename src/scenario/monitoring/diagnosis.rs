@@ -17,7 +17,7 @@ pub(crate) struct AlertMistake {
     pub(crate) title: String,
     pub(crate) text: String,
     /// The suggested fix, if one is known.
-    pub(crate) change: Option<String>,
+    pub(crate) fix: Option<String>,
     pub(crate) place: Option<Place>,
 }
 
@@ -27,7 +27,7 @@ impl AlertMistake {
         Self {
             title: format!("the alert {} fires when it should not", alert.name),
             text: format!("an alert fires: {}", alert.name),
-            change,
+            fix: change,
             place: Some(alert.place.clone()),
         }
     }
@@ -37,7 +37,7 @@ impl AlertMistake {
         Self {
             title: format!("the alert {} does not fire in time", alert.name),
             text: format!("{} does not fire: {reason}", alert.name),
-            change,
+            fix: change,
             place: Some(alert.place.clone()),
         }
     }
@@ -72,7 +72,7 @@ pub(crate) fn wrong_labels<'s>(
         mistakes.push(AlertMistake {
             title: format!("the matcher for `{label}` in {owner} selects no series"),
             text: format!("`{selector}` of {owner} misses the series, which has {actual}"),
-            change: Some(change),
+            fix: Some(change),
             place: Some(place.clone()),
         });
     }
@@ -133,7 +133,7 @@ fn worst_case_delay(alert: &Rule, rules: &[Rule]) -> Option<u64> {
 
 /// Explains why no alert fires in a simulation. `situation` describes the simulated change for the
 /// messages, and `longest_for` is the longest `for` that would fire in time.
-pub(crate) fn why_silent(
+pub(crate) fn explain_silence(
     rules: &[Rule],
     simulation: &AlertSimulation,
     situation: &str,
@@ -272,13 +272,13 @@ fn missing_alert(
     Some(AlertMistake {
         title: format!("no alert reads `{metric}`"),
         text: format!("no alert reads `{metric}`, which shows {situation}"),
-        change: Some(format!("Add an alert on `{query}`.")),
+        fix: Some(format!("Add an alert on `{query}`.")),
         place: None,
     })
 }
 
 /// Returns the fix for an alert that fires before `shortest_for` has passed.
-pub(crate) fn why_early(alert: &Rule, shortest_for: Duration) -> String {
+pub(crate) fn fix_for_early_alert(alert: &Rule, shortest_for: Duration) -> String {
     if alert.pending().is_some_and(|(_, pending)| pending >= shortest_for) {
         return format!("Correct the `expr` of {}: it is true while nothing is wrong.", alert.name);
     }
@@ -321,9 +321,9 @@ mod tests {
             &[Labels::from([("job".to_owned(), "m".to_owned())])],
             trouble,
         );
-        let blames = why_silent(&rules(query, pending), &course, "it", MINUTE);
+        let blames = explain_silence(&rules(query, pending), &course, "it", MINUTE);
         assert_eq!(
-            blames.iter().filter_map(|blame| blame.change.as_deref()).collect::<Vec<_>>(),
+            blames.iter().filter_map(|blame| blame.fix.as_deref()).collect::<Vec<_>>(),
             expected
         );
     }
@@ -343,6 +343,6 @@ mod tests {
         #[case] pending: &str,
         #[case] expected: &str,
     ) {
-        assert_eq!(why_early(&rules("redis_up < 2", pending)[1], MINUTE), expected);
+        assert_eq!(fix_for_early_alert(&rules("redis_up < 2", pending)[1], MINUTE), expected);
     }
 }

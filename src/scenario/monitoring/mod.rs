@@ -13,7 +13,7 @@ mod stated;
 
 pub use dashboard::{Dashboard, Panel};
 pub(crate) use diagnosis::{
-    AlertMistake, why_early, why_silent, with_worst_case_delays, wrong_labels,
+    AlertMistake, explain_silence, fix_for_early_alert, with_worst_case_delays, wrong_labels,
 };
 pub(crate) use monitor::{has_monitor_without_exporter, monitors_other_targets};
 pub use monitor::{monitored, target};

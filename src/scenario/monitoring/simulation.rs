@@ -105,7 +105,7 @@ struct SimulatedState {
     lag_bytes: f64,
     /// The fraction of reads that hit the cache.
     hit_ratio: f64,
-    trouble: Option<SimulatedFailure>,
+    failure: Option<SimulatedFailure>,
 }
 
 const HEALTHY: SimulatedState = SimulatedState {
@@ -116,7 +116,7 @@ const HEALTHY: SimulatedState = SimulatedState {
     evictions_per_second: 0.0,
     lag_bytes: 0.0,
     hit_ratio: 0.95,
-    trouble: None,
+    failure: None,
 };
 
 /// The bytes that the master has sent to its replicas.
@@ -207,7 +207,7 @@ impl AlertSimulation {
 
     /// Simulates a healthy Redis whose last pod then fails.
     pub(crate) fn failing(built_ins: BuiltIns, pods: &[Labels], failure: SimulatedFailure) -> Self {
-        let failed = SimulatedState { trouble: Some(failure), ..HEALTHY };
+        let failed = SimulatedState { failure: Some(failure), ..HEALTHY };
         Self::between(built_ins, pods, HEALTHY, failed)
     }
 
@@ -222,7 +222,7 @@ impl AlertSimulation {
             evictions_per_second: 1e6,
             lag_bytes: MASTER_OFFSET,
             hit_ratio: 0.0,
-            trouble: None,
+            failure: None,
         };
         let idle = SimulatedState { connections: 0.0, ..HEALTHY };
         let mut cases = vec![
@@ -412,7 +412,7 @@ impl SimulatedState {
     /// Adds the series of one pod. The first pod is the master, and a failure hits the last.
     fn add_pod_metrics(&self, scrape: &mut SimulatedScrape<'_>, index: usize, pod_count: usize) {
         let is_last = index + 1 == pod_count;
-        let failure = if is_last { self.trouble } else { None };
+        let failure = if is_last { self.failure } else { None };
 
         let exporter_answers = failure != Some(SimulatedFailure::Gone);
         scrape.add("up", &[], SeriesValue::from_bool(exporter_answers));
@@ -469,7 +469,7 @@ impl SimulatedState {
         scrape.add("redis_master_repl_offset", &[], Is(MASTER_OFFSET));
 
         // A Redis that does not answer Prometheus may still follow its master.
-        let has_lost_replica = self.trouble == Some(SimulatedFailure::Unlinked);
+        let has_lost_replica = self.failure == Some(SimulatedFailure::Unlinked);
         let connected = if has_lost_replica { replicas.saturating_sub(1) } else { replicas };
         let connected_gauge = f64::from(u32::try_from(connected).unwrap_or(u32::MAX));
         scrape.add("redis_connected_slaves", &[], Is(connected_gauge));

@@ -10,9 +10,9 @@ use super::{AlertSimulation, Rule, Sample, Selector, diagnosis::with_recordings}
 pub(crate) struct AlertInputs<'r> {
     pub(crate) alert: &'r Rule,
     /// The selectors that match a stated series.
-    pub(crate) found: Vec<&'r Selector>,
+    pub(crate) matched: Vec<&'r Selector>,
     /// The selectors that match no stated series.
-    pub(crate) missed: Vec<&'r Selector>,
+    pub(crate) unmatched: Vec<&'r Selector>,
     /// Whether a missing series may make the alert fire.
     fires_on_absence: bool,
 }
@@ -45,11 +45,11 @@ impl<'r> AlertInputs<'r> {
         }
 
         let fires_on_absence = used_rules.iter().any(|rule| rule.reacts_to_absence());
-        Self { alert, found: matched, missed: unmatched, fires_on_absence }
+        Self { alert, matched, unmatched, fires_on_absence }
     }
 
     pub(crate) fn selectors(&self) -> impl Iterator<Item = &'r Selector> {
-        self.found.iter().chain(&self.missed).copied()
+        self.matched.iter().chain(&self.unmatched).copied()
     }
 
     /// Whether the alert reads the metric of this series, with any labels.
@@ -59,16 +59,16 @@ impl<'r> AlertInputs<'r> {
 
     /// Whether only the stated series can make the alert fire.
     pub(crate) fn fires_only_by_stated_series(&self) -> bool {
-        let may_fire_on_missing_series = self.fires_on_absence && !self.missed.is_empty();
-        !self.found.is_empty() && !may_fire_on_missing_series
+        let may_fire_on_missing_series = self.fires_on_absence && !self.unmatched.is_empty();
+        !self.matched.is_empty() && !may_fire_on_missing_series
     }
 
     /// Returns a selector for which the steps should have stated a series, but did not. That is the
     /// case if they state another input of the alert, or if they state the selector's metric
     /// without the labels that it asks for.
     pub(crate) fn unstated_selector(&self, simulation: &AlertSimulation) -> Option<&'r Selector> {
-        let has_stated_input = !self.found.is_empty();
-        self.missed
+        let has_stated_input = !self.matched.is_empty();
+        self.unmatched
             .iter()
             .copied()
             .find(|selector| has_stated_input || only_lacks_labels(selector, simulation))

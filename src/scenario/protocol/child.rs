@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The name that the child gets as `argv[0]`. A user's test program that is started under this name
 /// acts as the command-line program.
-pub(crate) const PROGRAM: &str = "redis-conformance";
+pub(crate) const PROGRAM_NAME: &str = "redis-conformance";
 /// The number of log lines that are shown if the child sent no error.
 const SHOWN_LOG_LINES: usize = 20;
 
@@ -81,10 +81,10 @@ impl VerifyCommand<'_> {
         on_result: impl FnMut(RunMessage),
     ) -> anyhow::Result<VerifyOutput> {
         let executable = env::current_exe().context("this program cannot be started again")?;
-        let request = self.request.argument().context("the request cannot be written")?;
+        let request = self.request.to_argument().context("the request cannot be written")?;
 
         let mut command = Command::new(executable);
-        command.arg0(PROGRAM).arg("verify").arg(request).args(self.arguments);
+        command.arg0(PROGRAM_NAME).arg("verify").arg(request).args(self.arguments);
         if let Some(environment) = self.trust.environment() {
             command.env_clear().envs(environment);
         }
@@ -196,7 +196,7 @@ impl VerifyOutput {
     }
 
     /// Explains why the child gave no results: returns its error, or else the end of its log.
-    pub(crate) fn failure(&self) -> String {
+    pub(crate) fn explain_failure(&self) -> String {
         if let Some(error) = &self.error {
             return error.clone();
         }
@@ -248,7 +248,7 @@ mod tests {
         let (ended, tests) = printing(&lines, "error: of a pod").await;
         let ended = ended.unwrap();
         assert_eq!(
-            (ended.exit, ended.failure().as_str()),
+            (ended.exit, ended.explain_failure().as_str()),
             (Some(Exit::Unusable), "no disk\n  because: full")
         );
         assert!(matches!(&tests[..], [RunMessage::Test { name, .. }] if name == "a"), "{tests:?}");
@@ -260,7 +260,7 @@ mod tests {
         assert!(
             ended.results.is_none()
                 && ended.error.is_none()
-                && ended.failure().ends_with("\nerror: unexpected argument"),
+                && ended.explain_failure().ends_with("\nerror: unexpected argument"),
             "{ended:?}"
         );
     }

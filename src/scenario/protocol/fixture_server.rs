@@ -24,9 +24,9 @@ use std::{
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The example file that a user adds to their crate, so that Cargo builds this program there.
-pub(crate) const EXAMPLE: &str = "examples/redis-conformance.rs";
+pub(crate) const EXAMPLE_FILE: &str = "examples/redis-conformance.rs";
 /// The folder with the source of this library.
-const SOURCE: &str = env!("CARGO_MANIFEST_DIR");
+const SOURCE_FOLDER: &str = env!("CARGO_MANIFEST_DIR");
 /// The number of log lines that are shown if the child sent no error.
 const SHOWN_LOG_LINES: usize = 20;
 
@@ -91,7 +91,7 @@ impl Drop for FixtureServer {
 impl FixtureProcess {
     fn spawn(program: &OsStr, arguments: &[OsString]) -> io::Result<Self> {
         let mut command = Command::new(program);
-        command.arg("verify").arg(RunRequest::Serve.argument()?).args(arguments);
+        command.arg("verify").arg(RunRequest::Serve.to_argument()?).args(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // The child must survive a signal to the test's process group, or it could not clean up.
         command.process_group(0);
@@ -139,7 +139,8 @@ impl FixtureProcess {
             tracing::debug!(%error, "the program has ended, and its output says why");
         }
 
-        self.next_reply().unwrap_or_else(|| Err(ScenarioRequestError::no_verdict(self.failure())))
+        self.next_reply()
+            .unwrap_or_else(|| Err(ScenarioRequestError::no_verdict(self.explain_failure())))
     }
 
     /// Reads messages up to the next reply. Returns `None` if the output ends first.
@@ -174,7 +175,7 @@ impl FixtureProcess {
 
     /// Explains why the child has exited. If it never accepted the request, adds how to install the
     /// right build.
-    fn failure(&mut self) -> String {
+    fn explain_failure(&mut self) -> String {
         let error = self.error.take().unwrap_or_else(|| self.error_from_log());
         self.error = Some(error.clone());
 
@@ -243,12 +244,12 @@ fn installation_hint() -> String {
     } else {
         format!(" --features {}", features.join(","))
     };
-    let command = format!("cargo install --locked --path '{SOURCE}'{features_flag}");
+    let command = format!("cargo install --locked --path '{SOURCE_FOLDER}'{features_flag}");
 
     let main = "fn main() -> std::process::ExitCode { redis_conformance::cli::main() }";
     format!(
         "this library needs redis-conformance {VERSION}. `cargo test` builds it if your crate has \
-         {EXAMPLE} with this line:\n  {main}\nFor a doctest or a copied test, name that program \
+         {EXAMPLE_FILE} with this line:\n  {main}\nFor a doctest or a copied test, name that program \
          in REDIS_CONFORMANCE. To install it instead, run: {command}"
     )
 }

@@ -17,7 +17,7 @@ use std::{
 };
 
 /// The hidden flag of `verify` that carries the request.
-const FLAG: &str = "--request=";
+const REQUEST_FLAG: &str = "--request=";
 /// The size in bytes above which a list of test names is too long. Linux limits an argument to
 /// 128 KiB.
 const MAX_NAME_BYTES: usize = 64 * 1024;
@@ -82,18 +82,18 @@ pub(crate) struct CompareOptions {
 
 impl RunRequest {
     /// Encodes the request as a command-line argument.
-    pub(super) fn argument(&self) -> serde_json::Result<String> {
-        Ok(format!("{FLAG}{}", encode(self)?))
+    pub(super) fn to_argument(&self) -> serde_json::Result<String> {
+        Ok(format!("{REQUEST_FLAG}{}", encode(self)?))
     }
 
     /// Whether an argument is exactly this request, as this version encodes it.
-    pub(crate) fn is_written_as(&self, argument: &OsStr) -> bool {
-        self.argument().is_ok_and(|encoded| argument.as_encoded_bytes() == encoded.as_bytes())
+    pub(crate) fn matches_argument(&self, argument: &OsStr) -> bool {
+        self.to_argument().is_ok_and(|encoded| argument.as_encoded_bytes() == encoded.as_bytes())
     }
 
     /// Whether an argument is a request, even one that this version cannot read.
     pub(crate) fn is_argument(argument: &OsStr) -> bool {
-        argument.as_encoded_bytes().starts_with(FLAG.as_bytes())
+        argument.as_encoded_bytes().starts_with(REQUEST_FLAG.as_bytes())
     }
 }
 
@@ -115,6 +115,6 @@ mod tests {
             (0..10_000).map(|number| format!("local::deploy-{number}::pod-deleted")).collect();
         let filter = TestFilter::new(names[..count].to_vec(), names[count..].to_vec());
         assert!(filter.selects(&names[0]) && !filter.selects(&names[9_999]));
-        assert!(RunRequest::Tests(filter).argument().unwrap().len() < 200);
+        assert!(RunRequest::Tests(filter).to_argument().unwrap().len() < 200);
     }
 }

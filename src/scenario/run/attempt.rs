@@ -32,7 +32,7 @@ pub(super) struct CaseAttempt {
     /// The number of this attempt, starting at 1.
     number: usize,
     /// The reason why an earlier attempt gave no verdict.
-    pub(super) reason: Option<String>,
+    pub(super) retry_reason: Option<String>,
     /// Whether no other case may run at the same time.
     is_alone: bool,
     earlier: EarlierAttempts,
@@ -66,7 +66,7 @@ impl CaseAttempt {
         Self {
             index,
             number: 1,
-            reason: None,
+            retry_reason: None,
             is_alone: false,
             earlier: EarlierAttempts::default(),
         }
@@ -83,7 +83,7 @@ impl CaseAttempt {
             Retry::WithFewerJobs { message, writes } => {
                 // The reason names the loss, because the retry may fail in another way. Its result
                 // then replaces this one.
-                next.reason = Some(match &writes {
+                next.retry_reason = Some(match &writes {
                     WritesOutcome::Lost(loss) if !message.contains(loss.as_str()) => {
                         format!("{message}; {loss}")
                     }
@@ -94,7 +94,7 @@ impl CaseAttempt {
                 }
             }
             Retry::Alone { message, .. } => {
-                next.reason =
+                next.retry_reason =
                     Some(format!("beside other scenarios, {message}; it ran again alone"));
                 next.is_alone = true;
 
@@ -119,7 +119,7 @@ impl CaseAttempt {
     pub(super) fn jobs(&self, run_limit: usize) -> usize {
         if self.is_alone {
             1
-        } else if self.reason.is_some() {
+        } else if self.retry_reason.is_some() {
             // The load of the first round may have caused the stall.
             Throttle::up_to(run_limit).jobs.div_ceil(RETRY_JOBS_DIVISOR)
         } else {
@@ -133,7 +133,7 @@ impl CaseAttempt {
     /// attempt's result counts, with the new outage time.
     pub(super) fn merge_earlier_attempts(&self, result: &mut ScenarioResult) {
         let has_failed = matches!(result.outcome, Outcome::Failed { .. });
-        let has_loss = result.survival.as_ref().is_some_and(|event| event.loses());
+        let has_loss = result.survival.as_ref().is_some_and(|event| event.fails_requirement());
         let has_failed_or_lost = has_failed || has_loss;
         if !has_failed_or_lost && let Some(earlier_result) = &self.earlier.loss {
             restore_earlier_result(result, earlier_result);
@@ -142,7 +142,7 @@ impl CaseAttempt {
         if let Some(doubt) = self.earlier.doubt
             && result.outcome == Outcome::Passed
         {
-            doubt_writes(result, doubt);
+            qualify_pass_with_doubt(result, doubt);
         }
 
         let findings = match &mut result.survival {
@@ -165,7 +165,7 @@ impl CaseAttempt {
         end: &ScenarioEnd,
         overload: Option<&str>,
     ) -> Option<Retry> {
-        if self.reason.is_none()
+        if self.retry_reason.is_none()
             && let Some(retry) = Retry::after_load(end, overload)
         {
             return Some(retry);
@@ -201,7 +201,7 @@ fn restore_earlier_result(result: &mut ScenarioResult, earlier: &ScenarioResult)
 
 /// Limits what a pass proves, because it is unknown whether an earlier attempt lost writes. The
 /// result records this as an assumption.
-fn doubt_writes(result: &mut ScenarioResult, doubt: Doubt) {
+fn qualify_pass_with_doubt(result: &mut ScenarioResult, doubt: Doubt) {
     let assumption = Assumption::new(
         AssumptionKind::Repeated,
         VerdictEffect::Narrows,
@@ -279,8 +279,8 @@ impl Retry {
 
         let event = result.survival.as_ref()?;
         let limits = (round.limits)(&result.system, &event.redis);
-        let message = limits.long_outage(event)?;
-        Some(Self::Alone { message, has_loss: event.loses() })
+        let message = limits.describe_long_outage(event)?;
+        Some(Self::Alone { message, has_loss: event.fails_requirement() })
     }
 
     fn has_loss(&self) -> bool {
@@ -361,7 +361,7 @@ mod tests {
         } else {
             Failure::violated("no master")
         };
-        end.fail(failure.stalled_if(Some("a stall".into())));
+        end.fail(failure.inconclusive_if_stalled(Some("a stall".into())));
         let retry = Retry::after_load(&end, None).expect("it runs again");
         let mut repeated = result(Fate::Keeps, 700);
         CaseAttempt::first(0).next(retry, &without_verdict()).merge_earlier_attempts(&mut repeated);
@@ -375,7 +375,7 @@ mod tests {
             writes: WritesOutcome::Lost("3 writes are lost".into()),
         };
         assert_eq!(
-            CaseAttempt::first(0).next(retry, &without_verdict()).reason.as_deref(),
+            CaseAttempt::first(0).next(retry, &without_verdict()).retry_reason.as_deref(),
             Some("a stall; 3 writes are lost")
         );
     }
@@ -391,7 +391,7 @@ mod tests {
         );
         let mut scenario = ScenarioResult { survival: None, ..result(Fate::Keeps, 700) };
         attempt.merge_earlier_attempts(&mut scenario);
-        assert_eq!(scenario.not_asked().count(), 1);
+        assert_eq!(scenario.not_asked_reasons().count(), 1);
 
         let mut verdict =
             Verdict::of_events([Survival::sample(Event::PodDeleted, Fate::Keeps, None)]);
@@ -415,7 +415,7 @@ mod tests {
     #[rstest]
     #[case::a_timeout(Failure::violated("no master").due_to(Some(Circumstance::Timeout)), true)]
     #[case::no_verdict(Failure::broken("the client does not answer"), true)]
-    #[case::a_wrong_answer(Failure::violated("the answer is 0").stalled_if(None), false)]
+    #[case::a_wrong_answer(Failure::violated("the answer is 0").inconclusive_if_stalled(None), false)]
     #[case::a_loss(Failure::violated("3 writes are lost").with_loss().due_to(Some(Circumstance::Timeout)), false)]
     fn an_overload_excuses_only_what_it_can_cause(
         #[case] failure: Failure,

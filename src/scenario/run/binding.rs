@@ -39,7 +39,7 @@ pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {
             }
             Err(error) => format!(
                 "{}: this step cannot run, and the features have changed: {error}",
-                scenario.lines(first_unbound)[0]
+                scenario.source_lines(first_unbound)[0]
             ),
         };
     Err(Outcome::Broken { step: scenario.step_as_written(first_unbound), message })
@@ -59,7 +59,7 @@ fn step_problems(case: &Case, definitions: &[Definition]) -> Vec<String> {
     let mut messages = Vec::new();
     for (index, step) in case.scenario.steps.iter().enumerate() {
         if let Err(problem) = needed_objects(step, case.subject.config.built_ins, definitions) {
-            messages.push(format_problem(&case.scenario.lines(index), &problem));
+            messages.push(format_problem(&case.scenario.source_lines(index), &problem));
         }
     }
     messages
@@ -105,7 +105,7 @@ pub(super) fn format_problem(lines: &[StepLine], problem: &str) -> String {
 ///
 /// # Errors
 /// Fails if the features cannot be read again.
-pub(crate) fn hiding_definitions(
+pub(crate) fn shadowing_definition_errors(
     system: &System,
     root: &BaseFolder,
 ) -> Result<Vec<SpecError>, SpecError> {
@@ -132,7 +132,7 @@ fn uses_of_definitions(system: &System, definitions: &[Definition]) -> Vec<StepL
     for scenario in guarantees.flat_map(|guarantee| &guarantee.scenarios) {
         for index in 0..scenario.steps.len() {
             // The innermost line is the step itself. Each line around it uses a definition.
-            uses.extend(scenario.lines(index).into_iter().rev().skip(1));
+            uses.extend(scenario.source_lines(index).into_iter().rev().skip(1));
         }
     }
     uses

@@ -10,7 +10,7 @@
 use super::side_checks::ScenarioDepth;
 use crate::{
     plan::spec::Property,
-    scenario::case::{Case, DEPLOYS, METRICS},
+    scenario::case::{Case, DEPLOYS_TAG, METRICS_TAG},
     verdicts::{Outcome, ScenarioResult, mask_numbered_words, step_and_message},
 };
 use cucumber::gherkin::{Step, StepType};
@@ -24,7 +24,7 @@ struct FailedCase<'a> {
 }
 
 /// Marks the results that are blocked. Each result belongs to the case with the same index.
-pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
+pub(super) fn mark_blocked(cases: &[Case], results: &mut [ScenarioResult]) {
     spread_failed_deployments(cases, results);
 
     let mut failures = Vec::new();
@@ -40,19 +40,19 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
         .map(|failed| failed.index)
         .collect();
     for index in blocked {
-        results[index].block();
+        results[index].mark_blocked();
     }
 }
 
 /// Whether a failed case is blocked. `failures` holds all failed cases, including this one.
 fn is_blocked(case: &Case, result: &ScenarioResult, failures: &[FailedCase<'_>]) -> bool {
-    // A scenario with the tag `DEPLOYS` guarantees that the manifests start, so a failed start
-    // violates it. The tag `METRICS` does the same for an exporter that crashes.
-    if case.tests_one_redis() || case.mutant.is_some() || case.is_tagged(DEPLOYS) {
+    // A scenario with the tag `DEPLOYS_TAG` guarantees that the manifests start, so a failed start
+    // violates it. The tag `METRICS_TAG` does the same for an exporter that crashes.
+    if case.tests_one_redis() || case.mutant.is_some() || case.is_tagged(DEPLOYS_TAG) {
         return false;
     }
     if is_caused_by_known_crash(case, result) {
-        return !case.is_tagged(METRICS);
+        return !case.is_tagged(METRICS_TAG);
     }
     // A repaired fault can still be the cause: a runbook applies the user's own files, and a
     // variant may fail before the repair is known.
@@ -84,7 +84,7 @@ fn is_caused_by_known_crash(case: &Case, result: &ScenarioResult) -> bool {
 
 fn is_caused_by_repaired_fault(case: &Case, result: &ScenarioResult) -> bool {
     let faults = case.subject.starts.repaired_faults();
-    faults.iter().any(|fault| result.causes().any(|cause| cause.has_cause_of(fault)))
+    faults.iter().any(|fault| result.rule_errors().any(|cause| cause.has_cause_of(fault)))
 }
 
 /// If the unchanged manifests do not deploy, copies that failure to the scenarios that only ran
@@ -120,7 +120,7 @@ fn copy_failure(deployment: &ScenarioResult, result: &mut ScenarioResult) {
     result.manifests.clone_from(&deployment.manifests);
     result.gap = None;
     result.stated_title.clone_from(&deployment.stated_title);
-    result.findings = deployment.causes().cloned().collect();
+    result.findings = deployment.rule_errors().cloned().collect();
 }
 
 /// Whether the result of the case is only a consequence of the failed `deployment`.
@@ -213,7 +213,7 @@ mod tests {
             Outcome::Skipped { reason: "the variant does not work; 0 of 5 ready".into() };
         results[2].outcome =
             Outcome::Skipped { reason: "the variant does not work; no certificate".into() };
-        mark(&cases, &mut results);
+        mark_blocked(&cases, &mut results);
         assert_eq!(
             results.iter().map(ScenarioResult::is_blocked).collect::<Vec<_>>(),
             [true, true, false]
@@ -241,7 +241,7 @@ mod tests {
                 None,
             ));
         }
-        mark(&cases, &mut results);
+        mark_blocked(&cases, &mut results);
         let seen: Vec<_> =
             results.iter().map(|result| (result.is_blocked(), result.findings().len())).collect();
         assert_eq!(seen, [(true, 0), (true, 0), (false, 1), (false, 1)]);
@@ -251,7 +251,7 @@ mod tests {
     fn a_fault_blocks_the_guarantees_that_are_not_about_it() {
         let rows = [
             ("", StepType::Given, "Redis runs", "0 of 3 ready", true),
-            (DEPLOYS, StepType::Given, "Redis runs", "0 of 3 ready", false),
+            (DEPLOYS_TAG, StepType::Given, "Redis runs", "0 of 3 ready", false),
             ("", StepType::Then, "Redis is ready", "0 of 5 ready", true),
             ("", StepType::Given, "Redis runs from the variant 'tls'", "no certificate", false),
             ("", StepType::Given, "a tenant is registered", "refused", true),
@@ -266,7 +266,7 @@ mod tests {
             .enumerate()
             .map(|(number, (tag, ty, step, message, _))| failed(number, tag, *ty, step, message))
             .unzip();
-        mark(&cases, &mut results);
+        mark_blocked(&cases, &mut results);
         assert_eq!(
             results.iter().map(ScenarioResult::is_blocked).collect::<Vec<_>>(),
             rows.map(|row| row.4)

@@ -28,7 +28,7 @@ use crate::{
         case::{Case, Environments},
         steps::{Circumstance, Failure, World, recommendations, stage::assumed, survival::judge},
     },
-    verdicts::{DEPARTS, Outcome, ScenarioResult},
+    verdicts::{DEPARTURE_PREFIX, Outcome, ScenarioResult},
 };
 use futures::FutureExt as _;
 use std::{
@@ -58,7 +58,7 @@ impl Runner {
         case: &Case,
         round: &Round<'_>,
     ) -> Result<ScenarioResult, CaseAttempt> {
-        let environments = &round.places;
+        let environments = &round.environments;
         let index = attempt.index;
         if awaits_repair(case) {
             return Err(self.postpone(attempt, case, environments).await);
@@ -95,7 +95,7 @@ impl Runner {
         // Write the result.
         require_mutation(case, &world, &mut end);
         let mut result = ScenarioResult {
-            retried: attempt.reason.clone(),
+            retried: attempt.retry_reason.clone(),
             ..self.new_result(case, end.outcome.clone(), began)
         };
         complete_result(case, &mut world, end, &mut result);
@@ -216,7 +216,7 @@ impl Runner {
             // A pass without evidence does not count, but a violation does.
             && !matches!(result.outcome, Outcome::Failed { .. })
         {
-            result.outcome = without_evidence("writing the evidence", error);
+            result.outcome = evidence_error_outcome("writing the evidence", error);
         }
     }
 
@@ -271,7 +271,7 @@ impl Runner {
         environments: &Environments,
         error: EvidenceError,
     ) -> ScenarioResult {
-        let outcome = without_evidence("", error);
+        let outcome = evidence_error_outcome("", error);
         release_unused_environment(environments, case).await;
 
         let result = self.new_result(case, outcome, Instant::now());
@@ -287,7 +287,7 @@ fn awaits_repair(case: &Case) -> bool {
 }
 
 /// Returns the outcome of a scenario whose evidence (its logs and other files) cannot be stored.
-fn without_evidence(step: &str, error: EvidenceError) -> Outcome {
+fn evidence_error_outcome(step: &str, error: EvidenceError) -> Outcome {
     Outcome::Broken { step: step.to_owned(), message: format!("{:#}", anyhow::Error::from(error)) }
 }
 
@@ -304,17 +304,17 @@ fn require_mutation(case: &Case, world: &World, end: &mut ScenarioEnd) {
 fn collect_assumptions(world: &mut World, result: &ScenarioResult) -> Vec<Assumption> {
     let event_findings = result.survival.iter().flat_map(|survival| &survival.details.findings);
     for finding in result.findings.iter().chain(event_findings) {
-        world.stage.assumed.extend(finding.assumed.iter().cloned());
+        world.stage.assumptions.extend(finding.assumed.iter().cloned());
     }
 
     if let Some(reason) = &result.retried {
-        world.stage.assumed.add(Assumption::harmless(
+        world.stage.assumptions.add(Assumption::harmless(
             AssumptionKind::Repeated,
             "attempt",
             format!("the scenario ran again: {reason}"),
         ));
     }
-    assumed::records(&world.stage)
+    assumed::all_assumptions(&world.stage)
 }
 
 /// Fills in the result: how the scenario ended, the data that its steps left in the world, and the
@@ -326,10 +326,10 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
     if end.is_due_to(Circumstance::Assumption) {
         judge::discard_event(world);
     }
-    world.stage.assumed.extend(end.failure.as_ref().and_then(Failure::record).cloned());
+    world.stage.assumptions.extend(end.failure.as_ref().and_then(Failure::assumption).cloned());
 
     end.add_to(result);
-    blocking::mark(slice::from_ref(case), slice::from_mut(result));
+    blocking::mark_blocked(slice::from_ref(case), slice::from_mut(result));
 
     result.evidence = Some(world.evidence().folder().to_path_buf());
     result.notes = world.notes();
@@ -343,7 +343,7 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
     }
 
     result.assumed = collect_assumptions(world, result);
-    violations::complete(case, result, advice);
+    violations::complete_findings(case, result, advice);
 }
 
 /// Returns a note for each point in which the case's guarantee differs from the specification
@@ -353,6 +353,6 @@ fn departures(case: &Case) -> Vec<String> {
     guarantees
         .filter(|guarantee| guarantee.id == case.guarantee)
         .flat_map(Guarantee::departures)
-        .map(|text| format!("{DEPARTS}{text}"))
+        .map(|text| format!("{DEPARTURE_PREFIX}{text}"))
         .collect()
 }

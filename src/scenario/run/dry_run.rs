@@ -8,12 +8,12 @@
 //! A definition is a step that the user has defined as a list of other steps.
 
 use super::{
-    binding::{NeededObjects, format_problem, hiding_definitions, needed_objects},
+    binding::{NeededObjects, format_problem, needed_objects, shadowing_definition_errors},
     refusals::refusals,
 };
 use crate::{
     base::{redact::Redactor, root::BaseFolder},
-    config_file::not_under_start,
+    config_file::not_started_message,
     manifest::{ManifestSet, Place, Workload},
     plan::spec::{
         Coverage, Property, SpecError, StepLine,
@@ -141,9 +141,9 @@ impl DryRun<'_> {
             }
         };
 
-        self.subject.teach_secrets(&self.redactor);
+        self.subject.register_secrets(&self.redactor);
         if let Some(set) = &manifests {
-            set.teach_secrets(&self.redactor);
+            set.register_secrets(&self.redactor);
         }
         manifests
     }
@@ -206,7 +206,7 @@ impl DryRun<'_> {
         let mut may_have_added_objects = false;
 
         for (index, step) in case.scenario.steps.iter().enumerate() {
-            let lines = case.scenario.lines(index);
+            let lines = case.scenario.source_lines(index);
             if Property::TakesManifestsAsWritten.applies_to(step) {
                 current_set = manifests.cloned();
             }
@@ -222,7 +222,7 @@ impl DryRun<'_> {
                     if !may_have_added_objects && let Err(missing) = resolve(set, kind, &name) {
                         self.add_step_mistake(&lines, &missing.to_string());
                     } else if let Some(workload) = workload_not_started(case, set, kind, &name) {
-                        self.add_step_mistake(&lines, &not_under_start(&workload));
+                        self.add_step_mistake(&lines, &not_started_message(&workload));
                     }
                 }
             }
@@ -295,7 +295,7 @@ impl DryRun<'_> {
 
         match self.subject.variant(name).await {
             Variant::Overlay(_, Ok(set)) => {
-                set.teach_secrets(&self.redactor);
+                set.register_secrets(&self.redactor);
                 Ok(Some(set))
             }
             Variant::Overlay(_, Err(error)) => Err(format!("{:#}", anyhow::Error::new(error))),
@@ -323,7 +323,7 @@ impl DryRun<'_> {
             }
 
             for problem in refusals(case, index) {
-                self.add_step_mistake(&case.scenario.lines(index), &problem);
+                self.add_step_mistake(&case.scenario.source_lines(index), &problem);
             }
         }
     }
@@ -346,7 +346,7 @@ impl DryRun<'_> {
     /// Records the definitions that hide a built-in step.
     fn check_hidden_steps(&mut self) -> Result<(), SpecError> {
         let subject = self.subject;
-        for error in hiding_definitions(&subject.system, subject.options.root())? {
+        for error in shadowing_definition_errors(&subject.system, subject.options.root())? {
             let place = match &error {
                 SpecError::Form { place, .. } => place.clone(),
                 _ => Place::default(),
@@ -388,7 +388,7 @@ fn workload_not_started(case: &Case, set: &ManifestSet, kind: &str, name: &str) 
         .workloads()
         .filter(|workload| left_out.contains(&workload.object.key()))
         .find(|workload| provides(set, workload, kind, name))?;
-    Some(workload.object.subject())
+    Some(workload.object.report_name())
 }
 
 /// Whether the workload is the named object, or runs the pods behind the named Service.

@@ -64,7 +64,7 @@ impl ScenarioEnd {
     /// Records that the step with this index has failed.
     pub(super) fn fail_at(&mut self, scenario: &Scenario, index: usize, failure: Failure) {
         self.outcome = failure.clone().at(scenario.step_as_written(index));
-        self.failed_lines = scenario.lines(index);
+        self.failed_lines = scenario.source_lines(index);
         self.failure = Some(failure);
     }
 
@@ -119,6 +119,6 @@ fn add_failure(result: &mut ScenarioResult, failure: &Failure, outcome: &Outcome
         .map(|finding| Finding { events: Vec::new(), ..finding.clone() })
         .collect();
     if failure.is_blocked() {
-        result.block();
+        result.mark_blocked();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! If the files alone violate the guarantee, the scenario reports that instead of the failed start.
 
-use super::{end::ScenarioEnd, steps::explain};
+use super::{end::ScenarioEnd, steps::explain_failure};
 use crate::{
     plan::spec::Scenario,
     rules,
@@ -23,14 +23,15 @@ pub(super) async fn check_after_failed_start(
     end: &mut ScenarioEnd,
 ) {
     let Some(start_failure) = &end.failure else { return };
-    if !start_failure.is_violation() || !world.has_only_files() || case.mutant.is_some() {
+    if !start_failure.is_violation() || !world.start_failed_without_redis() || case.mutant.is_some()
+    {
         return;
     }
 
     let start_index = world.step_index_in_feature();
-    world.read_only_files(true);
+    world.set_files_only_mode(true);
     let violation = first_violation(&case.scenario, start_index + 1, world).await;
-    world.read_only_files(false);
+    world.set_files_only_mode(false);
     let Some((check_index, check_failure)) = violation else {
         world.advance_to_step(start_index);
         return;
@@ -76,7 +77,7 @@ async fn first_violation(
         world.advance_to_step(index);
         let Err(failure) = step.call(world).await else { continue };
 
-        let failure = explain(world, &step, failure).await;
+        let failure = explain_failure(world, &step, failure).await;
         // A check that is only a recommendation becomes a warning, and the search goes on.
         if failure.is_violation()
             && let Err(failure) = recommendations::warn_if_recommended(world, failure)

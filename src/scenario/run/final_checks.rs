@@ -7,7 +7,7 @@
 use crate::{
     base::assumption::Assumption,
     scenario::{
-        case::{Case, DEPLOYS, ExporterCrash},
+        case::{Case, DEPLOYS_TAG, ExporterCrash},
         steps::{
             Failure, StepResult, World, faults::fault_caveats, recommendations, stage::assumed,
             survival::whole_run,
@@ -31,9 +31,9 @@ pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResul
     world.check_own_tasks()?;
 
     // If a crashing exporter had to be left out, the user's own manifests do not deploy. That fails
-    // the scenarios with the tag `DEPLOYS`, which guarantee that they do.
+    // the scenarios with the tag `DEPLOYS_TAG`, which guarantee that they do.
     let crash = world.stage.left_out_exporters().into_iter().next();
-    if case.is_tagged(DEPLOYS)
+    if case.is_tagged(DEPLOYS_TAG)
         && let Some(crash) = &crash
     {
         return Err(crash.clone().into());
@@ -43,7 +43,7 @@ pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResul
     match Box::pin(whole_run::warnings_of_run(world)).await {
         Ok(warnings) => recommendations::add_warnings(world, warnings),
         Err(failure) => {
-            world.stage.assumed.add(Assumption::not_asked(
+            world.stage.assumptions.add(Assumption::left_out(
                 "Redis after the last step".into(),
                 &format!("could not be observed: {failure}"),
             ));
@@ -53,7 +53,7 @@ pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResul
     // A scenario proves nothing if one of its premises was not met. One premise is that the user's
     // own code has connected to the deployment.
     world.require_own_code_connected();
-    if let Some(premise) = world.grounds.unmet.first() {
+    if let Some(premise) = world.premises.unmet.first() {
         return Err(Failure::skipped(premise.reason()));
     }
 

@@ -14,7 +14,7 @@ use crate::{
     rules::{self, Category},
     scenario::{
         case::Subject,
-        steps::stage::{assumed::too_new_setting_records, invented::invented_config},
+        steps::stage::{assumed::too_new_setting_assumptions, invented::invented_config},
     },
     targets::image::Programs,
     verdicts::finding::{Finding, Severity},
@@ -46,7 +46,7 @@ fn is_open_fault(subject: &Subject, finding: &Finding) -> bool {
     let is_fault = finding.severity == Severity::Error || may_stop_redis;
 
     let is_accepted = finding
-        .files(&subject.system.manifests)
+        .files_for_accept(&subject.system.manifests)
         .any(|file| subject.config.acceptance(&finding.id, file).is_some());
     is_fault && !is_accepted
 }
@@ -123,7 +123,10 @@ fn too_new_settings(subject: &Subject, workload: &Workload<'_>, server: &Server)
         return Vec::new();
     }
 
-    too_new_setting_records(image, server).into_iter().map(|assumption| assumption.text).collect()
+    too_new_setting_assumptions(image, server)
+        .into_iter()
+        .map(|assumption| assumption.text)
+        .collect()
 }
 
 /// Returns a line for each image that the server needs and that no program can stand in for.
@@ -156,8 +159,8 @@ async fn without_secrets(subject: &Subject, set: &ManifestSet, lines: Vec<String
     }
 
     let redactor = Redactor::default();
-    subject.teach_secrets(&redactor);
-    set.teach_secrets(&redactor);
+    subject.register_secrets(&redactor);
+    set.register_secrets(&redactor);
     subject.applications().await.register_secrets(&redactor);
     lines.iter().map(|line| redactor.text(line)).collect()
 }

@@ -10,17 +10,17 @@ use std::{
 };
 
 /// How often the number of jobs is adjusted.
-pub(super) const PERIOD: Duration = Duration::from_secs(1);
+pub(super) const ADJUSTMENT_PERIOD: Duration = Duration::from_secs(1);
 /// The default of `--jobs` for each core. A run that is allowed more jobs starts with this many.
 pub(crate) const JOBS_PER_CORE: u16 = 10;
 /// The number of jobs for each core that a run keeps under any load.
 const MIN_JOBS_PER_CORE: usize = 5;
 /// Below this share of time spent waiting for a processor, the number of jobs rises.
-const IDLE: f64 = 0.1;
+const IDLE_SHARE: f64 = 0.1;
 /// From this share on, the number of jobs falls.
-const BUSY: f64 = 0.3;
+const BUSY_SHARE: f64 = 0.3;
 /// From this share on, the load may be the cause of a failure.
-const OVERLOADED: f64 = 0.5;
+const OVERLOADED_SHARE: f64 = 0.5;
 /// A shorter overload does not count, because every run is busy while its first pods start.
 const SHORTEST_OVERLOAD: Duration = Duration::from_secs(15);
 
@@ -46,7 +46,7 @@ impl LoadMeter {
     /// Returns a description of the overload, if the machine has been overloaded since the start.
     pub(super) fn overload(&self) -> Option<String> {
         let share = self.waiting_share();
-        let is_overloaded = share >= OVERLOADED && self.began.elapsed() >= SHORTEST_OVERLOAD;
+        let is_overloaded = share >= OVERLOADED_SHARE && self.began.elapsed() >= SHORTEST_OVERLOAD;
         if !is_overloaded {
             return None;
         }
@@ -91,18 +91,18 @@ impl Throttle {
         }
     }
 
-    /// Adjusts the number of jobs, at most once per [`PERIOD`].
+    /// Adjusts the number of jobs, at most once per [`ADJUSTMENT_PERIOD`].
     pub(super) fn update(&mut self) {
-        if self.meter.began.elapsed() >= PERIOD {
+        if self.meter.began.elapsed() >= ADJUSTMENT_PERIOD {
             self.adjust(self.meter.waiting_share());
             self.meter = LoadMeter::start();
         }
     }
 
     fn adjust(&mut self, waiting_share: f64) {
-        if waiting_share >= BUSY {
+        if waiting_share >= BUSY_SHARE {
             self.jobs = self.min_jobs.max(self.jobs * 3 / 4);
-        } else if waiting_share < IDLE {
+        } else if waiting_share < IDLE_SHARE {
             self.jobs = self.max_jobs.min(self.jobs + 1);
         }
     }

@@ -28,8 +28,8 @@ use crate::{
     verdicts::{
         Outcome, ScenarioResult,
         mistakes::{
-            Challenged, MistakeAttempt, MistakeFate, MistakeResult, MutationRun, MutationScope,
-            Reaction,
+            ChallengedGuarantee, MistakeAttempt, MistakeFate, MistakeResult, MutationRun,
+            MutationScope, Reaction,
         },
         step_and_message,
     },
@@ -38,9 +38,9 @@ use cucumber::gherkin::{Step, StepType};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The reason why a general mistake is not made on a cluster that others use.
-const EXPOSES: &str = "it would expose Redis on an existing cluster; use another target";
+const EXPOSES_REDIS: &str = "it would expose Redis on an existing cluster; use another target";
 /// The reason why a targeted mutant is not deployed on a cluster that others use.
-const MAY_EXPOSE: &str =
+const MAY_EXPOSE_REDIS: &str =
     "a changed setting may expose Redis on an existing cluster; use another target";
 
 /// The scenarios of one system, and the mistakes that they should notice.
@@ -341,16 +341,16 @@ impl MistakeExperiment {
     }
 
     /// Returns each guarantee once, with its reactions to the mistakes.
-    fn guarantees_with_reactions(&self, results: &ExperimentResults) -> Vec<Challenged> {
+    fn guarantees_with_reactions(&self, results: &ExperimentResults) -> Vec<ChallengedGuarantee> {
         let mutated = self.mutated_cases(results);
-        let mut guarantees: Vec<Challenged> = Vec::new();
+        let mut guarantees: Vec<ChallengedGuarantee> = Vec::new();
         for case in &self.cases {
             if guarantees.iter().any(|listed| belongs_to(case, &listed.feature, &listed.id)) {
                 continue;
             }
 
             let cases = self.cases_of_guarantee(&case.feature, &case.guarantee);
-            guarantees.push(Challenged {
+            guarantees.push(ChallengedGuarantee {
                 system: case.subject.system.name.clone(),
                 feature: case.feature.clone(),
                 id: case.guarantee.clone(),
@@ -401,7 +401,7 @@ impl MistakeExperiment {
         &self,
         prepared: &PreparedMistake,
         results: &ExperimentResults,
-        guarantees: &[Challenged],
+        guarantees: &[ChallengedGuarantee],
     ) -> MistakeFate {
         // A mistake is harmless only if there is such a reason for every Redis.
         let harmless_reasons: Option<Vec<&str>> =
@@ -421,10 +421,10 @@ impl MistakeExperiment {
     fn fate_of_targeted(
         &self,
         targeted: &TargetedMutant,
-        guarantees: &[Challenged],
+        guarantees: &[ChallengedGuarantee],
     ) -> MistakeFate {
         let early_fate = if self.may_expose_redis(targeted) {
-            Some(MistakeFate::Undecided { reason: MAY_EXPOSE.into() })
+            Some(MistakeFate::Undecided { reason: MAY_EXPOSE_REDIS.into() })
         } else {
             None
         };
@@ -442,7 +442,7 @@ impl MistakeExperiment {
     /// Whether the guarantee held under a mistake that loses data, although it should have noticed.
     fn should_have_noticed(
         &self,
-        guarantee: &Challenged,
+        guarantee: &ChallengedGuarantee,
         mistake: &GeneralMistake,
         fate: &MistakeFate,
     ) -> bool {
@@ -466,12 +466,12 @@ impl MistakeExperiment {
     }
 
     /// Whether the guarantee checks that writes are kept, but no general mistake has violated it.
-    fn has_unproven_data_check(&self, guarantee: &Challenged) -> bool {
+    fn has_unproven_data_check(&self, guarantee: &ChallengedGuarantee) -> bool {
         let is_violated_by_general_mistake = guarantee
             .mistakes
             .iter()
             .filter(|attempt| matches!(attempt.reaction, Reaction::Violated { .. }))
-            .any(|attempt| !TargetedMutant::may_be_called(attempt.mutant));
+            .any(|attempt| !TargetedMutant::is_possible_name(attempt.mutant));
         if is_violated_by_general_mistake {
             return false;
         }
@@ -496,11 +496,11 @@ fn apply_mistake(
     set: &ManifestSet,
     is_target_in_use: bool,
 ) -> Result<ManifestSet, MistakeFate> {
-    let changed = mistake
-        .applied_to(set)
-        .ok_or_else(|| MistakeFate::NotApplicable { reason: mistake.absent_reason.into() })?;
+    let changed = mistake.applied_to(set).ok_or_else(|| MistakeFate::NotApplicable {
+        reason: mistake.not_applicable_reason.into(),
+    })?;
     if mistake.exposes_redis && is_target_in_use {
-        return Err(MistakeFate::Undecided { reason: EXPOSES.into() });
+        return Err(MistakeFate::Undecided { reason: EXPOSES_REDIS.into() });
     }
     Ok(changed)
 }
@@ -634,7 +634,7 @@ struct GuaranteeReaction<'g> {
 fn final_fate(
     mutant: &str,
     early_fate: Option<MistakeFate>,
-    guarantees: &[Challenged],
+    guarantees: &[ChallengedGuarantee],
     why_harmless: Option<&str>,
 ) -> MistakeFate {
     let mut reactions = Vec::new();
@@ -771,7 +771,7 @@ mod tests {
         run.mutation.baseline.scenarios = experiments.run_baseline(true);
         experiments.run_changes(&mut run);
         (
-            run.mistakes.guarantees.iter().map(Challenged::proof).collect(),
+            run.mistakes.guarantees.iter().map(ChallengedGuarantee::proof).collect(),
             run.mistakes.results.remove(0).fate,
             ran.take(),
         )

@@ -41,12 +41,12 @@ use crate::{
         wait::{Waiting, pause},
     },
     report::{Event, evidence::Store},
-    scenario::case::order_on,
+    scenario::case::order_for_cluster,
     survival::traffic::Progress,
     verdicts::{Outcome, ScenarioResult, SurvivalLimits},
 };
 use attempt::CaseAttempt;
-pub(crate) use binding::hiding_definitions;
+pub(crate) use binding::shadowing_definition_errors;
 pub(crate) use dry_run::dry_run;
 pub(crate) use experiment::{Executor, Experiment, Experiments};
 use futures::{StreamExt as _, stream::FuturesUnordered};
@@ -78,7 +78,7 @@ pub(crate) type LimitsLookup<'a> = &'a dyn Fn(&str, &str) -> SurvivalLimits;
 
 /// The settings and environments that the cases of one round share.
 struct Round<'a> {
-    places: Arc<Environments>,
+    environments: Arc<Environments>,
     limits: LimitsLookup<'a>,
     /// The limit for the total weight of the running cases.
     max_jobs: usize,
@@ -142,7 +142,7 @@ impl Runner {
 
         // A scenario is blocked if it failed only because the deployment has some other fault. Its
         // guarantee then counts as not violated.
-        blocking::mark(cases, &mut results);
+        blocking::mark_blocked(cases, &mut results);
         for (case, result) in cases.iter().zip(&mut results) {
             violations::withdraw_if_blocked(case, result);
         }
@@ -162,11 +162,11 @@ impl Runner {
             attempts.iter().map(|attempt| all_cases[attempt.index].clone()).collect();
 
         // Scenarios that only wait count as no job, but they hold open files too.
-        let max_running = open_files::jobs();
+        let max_running = open_files::max_parallel_jobs();
         let allowed_jobs = attempts.iter().map(|attempt| attempt.jobs(self.jobs)).max();
         let max_jobs = allowed_jobs.unwrap_or(1).min(max_running);
         let round = Round {
-            places: Arc::new(Environments::of(Arc::clone(&self.provider), &cases)),
+            environments: Arc::new(Environments::of(Arc::clone(&self.provider), &cases)),
             limits,
             max_jobs,
             max_running,
@@ -179,7 +179,7 @@ impl Runner {
         for (result, case) in results.into_iter().zip(&cases) {
             let result = match result {
                 Some(result) => result,
-                None => Ok(self.skip_after_interruption(case, &round.places).await),
+                None => Ok(self.skip_after_interruption(case, &round.environments).await),
             };
             complete_results.push(result);
         }
@@ -196,7 +196,8 @@ impl Runner {
         on_result: OnResult<'_>,
     ) -> Vec<Option<Result<ScenarioResult, CaseAttempt>>> {
         // The queue holds the index and the weight of each case that has not started.
-        let mut waiting = VecDeque::from(order_on(cases, self.provider.can_remove_nodes()).await);
+        let mut waiting =
+            VecDeque::from(order_for_cluster(cases, self.provider.can_remove_nodes()).await);
         let mut running = FuturesUnordered::new();
         let mut running_weight = 0;
         let mut results = vec![None; cases.len()];
@@ -223,7 +224,7 @@ impl Runner {
             // Wait until a case ends, or until the throttle is due for an update.
             let ended = tokio::select! {
                 ended = running.next() => ended,
-                () = pause(load::PERIOD), if !waiting.is_empty() => continue,
+                () = pause(load::ADJUSTMENT_PERIOD), if !waiting.is_empty() => continue,
             };
             let Some((index, weight, result)) = ended else { break };
 

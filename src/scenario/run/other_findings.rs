@@ -99,7 +99,7 @@ async fn unreported_predictions(
     let index = ObjectIndex::new(manifests);
     let roles = Roles::of(manifests);
     let applications = subject.applications().await;
-    manifests.teach_secrets(redactor);
+    manifests.register_secrets(redactor);
     applications.register_secrets(redactor);
 
     let comes_from_guarantee =
@@ -117,7 +117,7 @@ async fn unreported_predictions(
             let facts = rules::ManifestFacts::new(&index, &roles, redis, &usage);
             let values_place =
                 Box::pin(rules::advise_values(&facts, releases, finding, redactor)).await;
-            finding.move_to(values_place);
+            finding.move_to_values_line(values_place);
         }
     }
     findings
@@ -126,7 +126,7 @@ async fn unreported_predictions(
 /// Returns the reason for which the config file accepts the finding, if it does.
 fn reason_for_acceptance(subject: &Subject, finding: &Finding) -> Option<String> {
     let acceptance = finding
-        .files(&subject.system.manifests)
+        .files_for_accept(&subject.system.manifests)
         .find_map(|file| subject.config.acceptance(&finding.id, file))?;
     Some(acceptance.reason.clone())
 }

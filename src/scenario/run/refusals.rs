@@ -33,9 +33,9 @@ pub(super) fn refusals(case: &Case, step_index: usize) -> Vec<String> {
         reasons.push("nothing was applied by an earlier step; begin with: Given Redis runs".into());
     }
 
-    let calls = local_calls(case, step).unwrap_or_default();
-    if let Some(line) = case.scenario.lines(step_index).last() {
-        for question in calls.unknown {
+    let calls = scan_script_of_step(case, step).unwrap_or_default();
+    if let Some(line) = case.scenario.source_lines(step_index).last() {
+        for question in calls.open_questions {
             case.subject.remark(format!("{}: a dry run cannot tell {question}", line.place));
         }
     }
@@ -45,7 +45,7 @@ pub(super) fn refusals(case: &Case, step_index: usize) -> Vec<String> {
 
 /// Scans the script that a step runs on this machine for calls of `kubectl` and `docker`. Returns
 /// `None` if the step runs no script, or if its runbook cannot be read, which the real run reports.
-fn local_calls(case: &Case, step: &Step) -> Option<ScriptCalls> {
+fn scan_script_of_step(case: &Case, step: &Step) -> Option<ScriptCalls> {
     let root = case.subject.config.root();
     if Property::RunsDocString.applies_to(step) {
         return Some(ScriptCalls::in_script(step.docstring.as_ref()?, &root, None));

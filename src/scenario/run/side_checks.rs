@@ -7,7 +7,7 @@
 
 use crate::{
     plan::spec::Property,
-    scenario::case::{Case, METRICS, VARIANT},
+    scenario::case::{Case, METRICS_TAG, VARIANT_TAG},
     targets::Capability,
     verdicts::{Outcome, ScenarioResult, finding::GuaranteeGap},
 };
@@ -50,13 +50,13 @@ pub(crate) fn mark_untried(cases: &[Case], results: &mut [ScenarioResult]) {
         let Some(passed_depth) = passed_depths.get(&GuaranteeKey::new(case)) else { continue };
 
         // A variant only tests the guarantee in an additional way.
-        let is_optional = case.is_tagged(VARIANT) || case.is_tagged(SIDE_CHECK);
+        let is_optional = case.is_tagged(VARIANT_TAG) || case.is_tagged(SIDE_CHECK);
         let needed_depth =
             if is_optional { ScenarioDepth::Reads } else { ScenarioDepth::from_case(case) };
         let is_replaced = passed_depth.is_some_and(|depth| depth >= needed_depth);
         // No other scenario replaces one about metrics whose exporter program is missing.
         let lacks_exporter =
-            case.is_tagged(METRICS) && matches!(capability, Capability::Program(_));
+            case.is_tagged(METRICS_TAG) && matches!(capability, Capability::Program(_));
         if !is_replaced || lacks_exporter {
             result.gap = Some(GuaranteeGap::OnlySideChecks);
         }
@@ -129,9 +129,9 @@ mod tests {
     #[case::nothing_ran((ScenarioDepth::Reads, ""), (ScenarioDepth::Runs, ""), Standing::NotProven)]
     #[case::nothing_restarted((ScenarioDepth::Runs, ""), (ScenarioDepth::Acts, ""), Standing::NotProven)]
     #[case::tagged((ScenarioDepth::Acts, SIDE_CHECK), (ScenarioDepth::Reads, ""), Standing::NotProven)]
-    #[case::no_exporter((ScenarioDepth::Runs, METRICS), (ScenarioDepth::Runs, METRICS), Standing::NotProven)]
+    #[case::no_exporter((ScenarioDepth::Runs, METRICS_TAG), (ScenarioDepth::Runs, METRICS_TAG), Standing::NotProven)]
     #[case::one_of_two_faults((ScenarioDepth::Acts, ""), (ScenarioDepth::Acts, ""), Standing::HoldsInPart)]
-    #[case::a_further_way((ScenarioDepth::Runs, ""), (ScenarioDepth::Acts, VARIANT), Standing::HoldsInPart)]
+    #[case::a_further_way((ScenarioDepth::Runs, ""), (ScenarioDepth::Acts, VARIANT_TAG), Standing::HoldsInPart)]
     #[case::only_the_side_check_is_missing((ScenarioDepth::Reads, ""), (ScenarioDepth::Runs, SIDE_CHECK), Standing::HoldsInPart)]
     fn a_side_check_makes_no_guarantee_hold(
         #[case] passed: (ScenarioDepth, &str),

@@ -58,7 +58,7 @@ impl Runner {
             end.record_checks(check_summary::take_summaries(world));
 
             if let Err(failure) = result {
-                let failure = explain(world, step, failure).await;
+                let failure = explain_failure(world, step, failure).await;
                 if fail_or_warn(scenario, step_index, failure, world, &mut end).is_break() {
                     break;
                 }
@@ -102,7 +102,7 @@ impl Runner {
     /// Shows the text of each step to the redactor, because a step may contain a password.
     fn learn_secrets(&self, scenario: &Scenario) {
         for step_index in 0..scenario.steps.len() {
-            for line in scenario.lines(step_index) {
+            for line in scenario.source_lines(step_index) {
                 self.store.redactor().learn_from_output(line.with_keyword().as_bytes());
             }
         }
@@ -144,7 +144,7 @@ impl Runner {
         }
 
         // A step inside a definition has more than one line. The last is the step itself.
-        if let [_, .., inner] = &scenario.lines(step_index)[..] {
+        if let [_, .., inner] = &scenario.source_lines(step_index)[..] {
             world.evidence().timeline("inner-step", json!({ "text": inner.with_keyword() }));
         }
     }
@@ -190,7 +190,7 @@ fn end_of_draft(scenario: &Scenario) -> ScenarioEnd {
 
 /// Reassesses the failure, which may be due to a crashing exporter or to something that the run had
 /// to assume or replace. Also adds the fix that its step names.
-pub(super) async fn explain(world: &World, step: &BoundStep, failure: Failure) -> Failure {
+pub(super) async fn explain_failure(world: &World, step: &BoundStep, failure: Failure) -> Failure {
     with_fix(world, step, world.reassess_failure(failure)).await
 }
 

@@ -15,7 +15,7 @@ use crate::{
     },
     report::evidence::slug,
     scenario::{
-        case::{Case, DEPLOYS},
+        case::{Case, DEPLOYS_TAG},
         steps::requests::counterexample::Counterexample,
     },
 };
@@ -66,7 +66,7 @@ impl TargetedMutant {
     }
 
     /// Whether a targeted mutant may have this name. Which ones exist depends on the manifests.
-    pub(crate) fn may_be_called(name: &str) -> bool {
+    pub(crate) fn is_possible_name(name: &str) -> bool {
         name.starts_with(SETTING_PREFIX) || name.starts_with(FIELD_PREFIX)
     }
 
@@ -78,7 +78,7 @@ impl TargetedMutant {
         manifests: &ManifestSet,
     ) -> Self {
         // Only a running server shows a changed setting.
-        let is_deployed = counterexample.is_of_setting();
+        let is_deployed = counterexample.changes_setting();
         let mut changed = if is_deployed {
             case.clone()
         } else {
@@ -109,7 +109,7 @@ fn leak_mutant(name: String, counterexample: Counterexample) -> &'static Mutant 
 
 /// Returns a name for the change that none of the `existing` mutants has.
 fn unique_name(counterexample: &Counterexample, existing: &[TargetedMutant]) -> String {
-    let prefix = if counterexample.is_of_setting() { SETTING_PREFIX } else { FIELD_PREFIX };
+    let prefix = if counterexample.changes_setting() { SETTING_PREFIX } else { FIELD_PREFIX };
     let stem = format!("{prefix}{}", slug(counterexample.short_name(), MAX_SLUG_LENGTH));
 
     let mut name = stem.clone();
@@ -184,9 +184,9 @@ fn checks(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
 }
 
 /// Whether no manifests can make the scenario violate its guarantee. A scenario with the tag
-/// `DEPLOYS` always checks something: that the manifests start.
+/// `DEPLOYS_TAG` always checks something: that the manifests start.
 pub(super) fn checks_nothing(case: &Case) -> bool {
-    !case.is_tagged(DEPLOYS) && decisive_steps(case).all(|indexed| is_always_true(indexed.step))
+    !case.is_tagged(DEPLOYS_TAG) && decisive_steps(case).all(|indexed| is_always_true(indexed.step))
 }
 
 /// Whether the step only compares the name by which it has found its object.

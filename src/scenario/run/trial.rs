@@ -38,7 +38,7 @@ pub struct Trial {
 impl Trial {
     /// Returns a trial for each selected mutant and each subject that has the mutant's guarantee.
     #[must_use]
-    pub(crate) fn among(
+    pub(crate) fn for_selected_mutants(
         built_ins: BuiltIns,
         subjects: &[Arc<Subject>],
         is_selected: impl Fn(&Mutant) -> bool,

@@ -8,7 +8,7 @@
 
 use crate::{
     scenario::{
-        case::{Case, DEPLOYS},
+        case::{Case, DEPLOYS_TAG},
         steps::Advice,
     },
     verdicts::{
@@ -20,11 +20,11 @@ use crate::{
 
 /// Completes the findings of a result. `advice` is the fix and the location that the failed step
 /// suggests. A cause that a diagnostic rule has found takes precedence over it.
-pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Advice) {
+pub(super) fn complete_findings(case: &Case, result: &mut ScenarioResult, mut advice: Advice) {
     map_to_original_lines(case, result, &mut advice);
 
     let mut repaired_errors = case.subject.repaired_errors();
-    let claims_to_deploy = case.is_tagged(DEPLOYS) && result.outcome == Outcome::Passed;
+    let claims_to_deploy = case.is_tagged(DEPLOYS_TAG) && result.outcome == Outcome::Passed;
     if claims_to_deploy && let Some(error) = repaired_errors.first() {
         fail_because_of_repair(case, result, error);
         advice = Advice { fix: error.fix.clone(), place: error.place.clone() };
@@ -102,7 +102,7 @@ fn add_citations(case: &Case, result: &mut ScenarioResult) {
 }
 
 fn is_reported_as_cause(result: &ScenarioResult, error: &Finding) -> bool {
-    result.causes().any(|cause| cause.has_cause_of(error) && cause.place == error.place)
+    result.rule_errors().any(|cause| cause.has_cause_of(error) && cause.place == error.place)
 }
 
 /// Removes the guarantee's own errors and all citations from a blocked result. A result is blocked

@@ -13,11 +13,12 @@ use std::{
 };
 
 /// Words that may come before the name of a program.
-const PREFIXES: &str =
+const COMMAND_PREFIXES: &str =
     "if then elif else while until do ! { {} time sudo exec env command nohup timeout watch xargs";
 const SHELLS: [&str; 4] = ["sh", "bash", "source", "."];
 /// Programs that run commands which are not in a shell script, so we cannot scan them.
-const RUNNERS: [&str; 8] = ["eval", "just", "make", "node", "npm", "python", "python3", "task"];
+const OPAQUE_RUNNERS: [&str; 8] =
+    ["eval", "just", "make", "node", "npm", "python", "python3", "task"];
 /// Larger scripts are not read.
 const MAX_SCRIPT_BYTES: u64 = 1 << 20;
 /// The deepest nesting of command substitutions and subshells that is followed.
@@ -30,7 +31,7 @@ pub(crate) struct ScriptCalls {
     pub(crate) unsupported: Vec<String>,
     /// The questions that only running the script can answer. Each completes the sentence "cannot
     /// tell …".
-    pub(crate) unknown: Vec<String>,
+    pub(crate) open_questions: Vec<String>,
 }
 
 impl ScriptCalls {
@@ -64,7 +65,7 @@ impl ScriptCalls {
 
     /// The result for a call that leaves a question which only running the script can answer.
     fn from_unknown(question: String) -> Self {
-        Self { unknown: vec![question], ..Self::default() }
+        Self { open_questions: vec![question], ..Self::default() }
     }
 
     /// The result for a program whose commands we cannot read.
@@ -96,7 +97,7 @@ impl CallScanner<'_> {
             if let [program, arguments @ ..] = &words[prefix_count..] {
                 let command_calls = self.scan_command(program, arguments);
                 calls.unsupported.extend(command_calls.unsupported);
-                calls.unknown.extend(command_calls.unknown);
+                calls.open_questions.extend(command_calls.open_questions);
             }
         }
         calls
@@ -135,7 +136,7 @@ impl CallScanner<'_> {
 
         if program.contains('/') {
             self.scan_file(program)
-        } else if is_shell || program.starts_with('$') || RUNNERS.contains(&program) {
+        } else if is_shell || program.starts_with('$') || OPAQUE_RUNNERS.contains(&program) {
             ScriptCalls::for_opaque_program(program)
         } else {
             ScriptCalls::default()
@@ -161,7 +162,7 @@ impl CallScanner<'_> {
         let has_branches = text.lines().map(str::trim_start).any(opens_branch);
         for message in std::mem::take(&mut calls.unsupported) {
             if has_branches {
-                calls.unknown.push(format!("whether {name} comes to this call: {message}"));
+                calls.open_questions.push(format!("whether {name} comes to this call: {message}"));
             } else {
                 calls.unsupported.push(format!("in {name}: {message}"));
             }
@@ -198,7 +199,7 @@ fn first_operand(arguments: &[String]) -> Option<usize> {
 /// Whether the word may come before a program's name: a keyword, an assignment, or a wrapper such
 /// as `timeout` with its flags and numbers.
 fn is_prefix(word: &str) -> bool {
-    PREFIXES.split(' ').any(|prefix| prefix == word)
+    COMMAND_PREFIXES.split(' ').any(|prefix| prefix == word)
         || word.contains('=')
         || word.starts_with(|first: char| first == '-' || first.is_numeric())
 }

@@ -8,7 +8,7 @@
 
 use super::{
     tools::BuiltInTool,
-    wire::{self, CallHeader, FrameTag, HEAD_LENGTH, SOCKET, SOCKET_FILE},
+    wire::{self, CallHeader, FrameTag, HEAD_LENGTH, SOCKET_FILE, SOCKET_VARIABLE},
 };
 use nix::sys::stat::{Mode, umask};
 use std::{
@@ -60,7 +60,7 @@ fn forward_call() -> Result<u8, String> {
     let program = program_name();
     let Some(socket) = find_socket() else {
         return Err(format!(
-            "this {program} is redis-conformance and works in its runbooks only ({SOCKET} is not \
+            "this {program} is redis-conformance and works in its runbooks only ({SOCKET_VARIABLE} is not \
              set), or by the whole path that `verify --keep` prints"
         ));
     };
@@ -139,7 +139,7 @@ fn connection_lost(error: impl Into<io::Error>) -> String {
 /// The socket near the program takes precedence over the environment variable. A user's terminal
 /// thus needs no variable, and one left over from another target cannot redirect the call.
 fn find_socket() -> Option<PathBuf> {
-    socket_near_program().or_else(|| env::var_os(SOCKET).map(PathBuf::from))
+    socket_near_program().or_else(|| env::var_os(SOCKET_VARIABLE).map(PathBuf::from))
 }
 
 /// If this program was called as `DIR/bin/NAME`, returns the socket in `DIR`, if there is one.

@@ -10,7 +10,7 @@ use super::{
     output::BoundedOutput,
     scope::ToolScope,
     server::{KubectlCall, ToolServer, Trouble},
-    wire::{SOCKET, SOCKET_FILE},
+    wire::{SOCKET_FILE, SOCKET_VARIABLE},
 };
 use crate::{base::wait::at_most, manifest::LoadOptions, targets::Target};
 use nix::{
@@ -267,7 +267,7 @@ impl Runbook {
     ) -> io::Result<Child> {
         match isolation {
             Some(isolation) => {
-                isolation.spawn(command, &self.program, &self.scope.set.bound_data_folders())
+                isolation.spawn(command, &self.program, &self.scope.manifests.bound_data_folders())
             }
             None => command.spawn(),
         }
@@ -289,7 +289,7 @@ fn bash_command(
         .env("KUBECONFIG", NO_CLUSTER)
         .envs(env)
         .env("PATH", path_starting_with(&server.file("bin")))
-        .env(SOCKET, server.file(SOCKET_FILE));
+        .env(SOCKET_VARIABLE, server.file(SOCKET_FILE));
     command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

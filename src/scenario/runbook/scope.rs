@@ -15,7 +15,7 @@ pub(crate) struct ToolScope {
     /// The options that `kubectl apply -k` uses to load manifests.
     pub(crate) options: LoadOptions,
     /// The manifests, in which `docker` finds its services.
-    pub(crate) set: Arc<ManifestSet>,
+    pub(crate) manifests: Arc<ManifestSet>,
     /// The workloads that the key `start` of the config file leaves out.
     pub(crate) not_started: BTreeSet<ObjectKey>,
     /// Whether the user asked for the programs of this machine. If so, only `kubectl` is replaced.
@@ -29,7 +29,7 @@ impl ToolScope {
     pub(super) fn without_manifests(options: LoadOptions) -> Self {
         Self {
             options,
-            set: Arc::default(),
+            manifests: Arc::default(),
             not_started: BTreeSet::new(),
             is_on_this_machine: false,
             variables: BTreeMap::new(),

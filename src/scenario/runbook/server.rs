@@ -57,7 +57,7 @@ pub struct KubectlCall {
     /// The target's report on the objects that the call applied, if it applied any.
     pub applied: Applied,
     /// The containers that the call stopped, started or ran a command in.
-    pub(crate) lifecycle: ContainerEffects,
+    pub(crate) container_effects: ContainerEffects,
 }
 
 /// A reason for a call to fail although the runbook may be correct. The step must then not report
@@ -125,8 +125,9 @@ impl ToolServer {
         let parent_dir = parent_dir.to_owned();
         let name = name.to_owned();
         let program = program.to_owned();
-        let preparation =
-            tokio::task::spawn_blocking(move || prepare(&parent_dir, &name, &program, &tools));
+        let preparation = tokio::task::spawn_blocking(move || {
+            prepare_directory(&parent_dir, &name, &program, &tools)
+        });
         let (directory, listener) = preparation.await.map_err(io::Error::other)??;
         let listener = UnixListener::from_std(listener)?;
 
@@ -158,7 +159,7 @@ impl Drop for ToolServer {
 }
 
 /// Creates a server's directory with its links and its socket. Leaves nothing behind on failure.
-fn prepare(
+fn prepare_directory(
     parent_dir: &Path,
     name: &str,
     program: &Path,
@@ -257,7 +258,7 @@ async fn serve(
         output: output_sender,
         input: input_receiver,
         applied: Applied::default(),
-        lifecycle: ContainerEffects::default(),
+        container_effects: ContainerEffects::default(),
         scope,
     };
 
@@ -280,7 +281,7 @@ async fn serve(
         stderr: String::new(),
         trouble: None,
         applied: Applied::default(),
-        lifecycle: ContainerEffects::default(),
+        container_effects: ContainerEffects::default(),
     };
     let Some((outcome, mut writer)) = finished else {
         record.stderr = stderr.text();
@@ -294,7 +295,7 @@ async fn serve(
     record.stderr = stderr.text();
     record.trouble = outcome.result.err().and_then(into_trouble);
     record.applied = outcome.applied;
-    record.lifecycle = outcome.lifecycle;
+    record.container_effects = outcome.container_effects;
 
     // Record the call first. The block can end as soon as the caller has the exit code, and the
     // calls are read then.
@@ -329,14 +330,14 @@ async fn read_header(reader: &mut BufReader<OwnedReadHalf>) -> Option<CallHeader
 struct VerbOutcome {
     result: Result<(), CallError>,
     applied: Applied,
-    lifecycle: ContainerEffects,
+    container_effects: ContainerEffects,
 }
 
 /// Runs the call's verb. Dropping the call afterwards closes its output channel, which lets
 /// [`send_output`] finish.
 async fn run_verb(mut call: ToolCall, program: &str, argv: &[String]) -> VerbOutcome {
     let result = verbs::run_tool(&mut call, program, argv).await;
-    VerbOutcome { result, applied: call.applied, lifecycle: call.lifecycle }
+    VerbOutcome { result, applied: call.applied, container_effects: call.container_effects }
 }
 
 /// Returns the last message for standard error, which may be empty, and the exit code.

@@ -1,7 +1,7 @@
 //! Lists the programs that this one replaces on the PATH of a runbook's shell commands. The real
 //! ones would act on the user's own systems, and not on the scenario under test.
 
-use crate::base::products::FORKS;
+use crate::base::products::REDIS_AND_FORKS;
 
 /// The role that this program takes when it is called by the name of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl BuiltInTool {
             }
         }
         // Redis and each of its forks, such as Valkey, have their own clients.
-        for fork in FORKS {
+        for fork in REDIS_AND_FORKS {
             for client in ["cli", "benchmark"] {
                 tools.push((format!("{fork}-{client}"), Self::RedisClient));
             }

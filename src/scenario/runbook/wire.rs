@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};
 
 /// The environment variable that gives the client the path of the harness's socket.
-pub(super) const SOCKET: &str = "REDIS_CONFORMANCE_KUBECTL";
+pub(super) const SOCKET_VARIABLE: &str = "REDIS_CONFORMANCE_KUBECTL";
 /// The file name of the socket.
 pub(super) const SOCKET_FILE: &str = "kubectl.sock";
 /// The maximum length of a frame's content, in bytes. A longer frame is invalid.

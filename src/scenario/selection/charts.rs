@@ -18,7 +18,7 @@ pub(crate) struct ChartSettings {
     /// The values of `--release`.
     pub(crate) releases: Vec<String>,
     /// The only releases that `gate` renders when it compares two versions. Empty means all.
-    pub(crate) rendered: Vec<String>,
+    pub(crate) rendered_releases: Vec<String>,
     /// Recognises the secrets among these settings, so that they can be redacted.
     pub(crate) secrets: GivenSecrets,
 }
@@ -37,7 +37,7 @@ impl ChartSettings {
             release_name,
             release_namespace,
             releases,
-            rendered,
+            rendered_releases: rendered,
             secrets,
         } = self.clone();
         let chart_cache = cache().ok().map(|image_cache| image_cache.with_file_name("charts"));

@@ -18,7 +18,7 @@ impl EventChoice {
     /// Whether this value selects the event.
     pub(crate) fn includes(self, event: Event) -> bool {
         match self {
-            Self::Default => !event.is_on_request(),
+            Self::Default => !event.is_opt_in(),
             Self::All => true,
             Self::One(named) => named == event,
         }

@@ -42,7 +42,7 @@ impl Selection {
         Self {
             names: vec![name.to_owned()],
             manifests: Vec::new(),
-            is_configured: false,
+            names_come_from_config: false,
             is_one_deployment: false,
             with: Vec::new(),
             guarantees: Vec::new(),
@@ -53,7 +53,7 @@ impl Selection {
             is_local: true,
             jobs: None,
             evidence: PathBuf::new(),
-            old: None,
+            old_manifests: None,
             on_build_error: OnBuildError::default(),
             applications: None,
         }

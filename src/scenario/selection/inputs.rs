@@ -61,7 +61,7 @@ fn enclosing_tree(path: &Path, root: &BaseFolder) -> PathBuf {
         let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
         return folder.to_path_buf();
     }
-    manifest::home_under(path, root)
+    manifest::kustomize_root_under(path, root)
 }
 
 /// Whether the path is a file with a top-level `services:` key.
@@ -76,7 +76,7 @@ fn has_compose_services(path: &Path, root: &BaseFolder) -> bool {
 /// Returns the sources of these manifests that lie outside their own tree. Helm releases can refer
 /// to charts and values elsewhere in the repository.
 fn sources_outside_tree(path: &Path, root: &BaseFolder, options: &LoadOptions) -> Vec<PathBuf> {
-    let tree = manifest::normalize_path(&manifest::home_under(path, root));
+    let tree = manifest::normalize_path(&manifest::kustomize_root_under(path, root));
     let sources = manifest::sources(path, options);
     sources.into_iter().filter(|source| !source.starts_with(&tree)).collect()
 }

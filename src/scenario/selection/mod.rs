@@ -21,7 +21,7 @@ use crate::{
         root::{BaseFolder, Under as _},
         trust::Trust,
     },
-    config_file::{Config, not_one_project},
+    config_file::{Config, mixed_manifests_problem},
     manifest,
     manifest::{
         LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory::OnBuildError,
@@ -43,7 +43,7 @@ pub(crate) struct Selection {
     pub(crate) manifests: Vec<PathBuf>,
     /// Whether the names come from the config file. A path that belongs to a system is then read
     /// with the settings of that system.
-    pub(crate) is_configured: bool,
+    pub(crate) names_come_from_config: bool,
     /// Whether all paths among the names are applied together, even if they do not need each other.
     pub(crate) is_one_deployment: bool,
     /// `--with`: further manifests that supply objects which the tested ones lack.
@@ -65,7 +65,7 @@ pub(crate) struct Selection {
     /// The folder of `--evidence`.
     pub(crate) evidence: PathBuf,
     /// `--from`: the manifests that run before an upgrade.
-    pub(crate) old: Option<OldManifests>,
+    pub(crate) old_manifests: Option<OldManifests>,
     pub(crate) on_build_error: OnBuildError,
     /// The workloads of `--run-applications`. An empty list means all, and `None` means none.
     pub(crate) applications: Option<Vec<String>>,
@@ -77,7 +77,7 @@ impl Selection {
     pub(crate) fn manifests(&self) -> impl Iterator<Item = PathBuf> {
         let mut paths: Vec<PathBuf> = self.names.iter().map(PathBuf::from).collect();
         paths.extend_from_slice(&self.manifests);
-        if let Some(old) = &self.old {
+        if let Some(old) = &self.old_manifests {
             paths.push(old.path.clone());
         }
         paths.into_iter().filter(|path| path.under(self.trust.root()).exists())
@@ -207,7 +207,7 @@ impl Selection {
         for path in &self.manifests {
             arguments.extend(path_flag("--manifests", path));
         }
-        if let Some(old) = &self.old {
+        if let Some(old) = &self.old_manifests {
             arguments.extend(path_flag("--from", &old.path));
         }
         if let Some(path) = config {
@@ -341,7 +341,7 @@ impl Selection {
                 return Err(CommandError::usage(message));
             }
         }
-        if let Some(problem) = not_one_project(&self.manifests, "--with", root) {
+        if let Some(problem) = mixed_manifests_problem(&self.manifests, "--with", root) {
             return Err(CommandError::usage(format!("--manifests: {problem}")));
         }
         Ok(())

@@ -180,7 +180,7 @@ impl Selection {
         };
         let inventory = inventory.map_err(manifest_problem)?;
 
-        if self.old.is_some()
+        if self.old_manifests.is_some()
             && let [first, second, ..] = inventory.deployments.as_slice()
         {
             return Err(CommandError::usage(format!(
@@ -189,7 +189,7 @@ impl Selection {
             )));
         }
 
-        for DiscoveredDeployment { name, candidate, loaded, same: equivalent_overlays, .. } in
+        for DiscoveredDeployment { name, candidate, loaded, equivalent_overlays, .. } in
             inventory.deployments
         {
             let system = System {
@@ -216,7 +216,7 @@ impl Selection {
 
     /// Gives the subject the manifests of `--from`, if that path holds exactly one deployment.
     async fn load_old_manifests(&self, subject: &Subject, options: &LoadOptions) {
-        let Some(old) = &self.old else { return };
+        let Some(old) = &self.old_manifests else { return };
         let Ok(inventory) = Inventory::discover(std::slice::from_ref(&old.path), options).await
         else {
             return;
@@ -289,7 +289,7 @@ impl Selection {
         Subject::configured(
             system,
             self.with.clone(),
-            self.old.clone(),
+            self.old_manifests.clone(),
             config.clone(),
             self.run_applications(),
             self.load_options(config),
@@ -423,8 +423,9 @@ impl Selection {
         let mut remarks = Vec::new();
 
         let features = Path::new("features").join(name);
-        let reads_features =
-            |system: &SystemPaths| root.real(&features).starts_with(root.real(&system.features));
+        let reads_features = |system: &SystemPaths| {
+            root.canonicalize(&features).starts_with(root.canonicalize(&system.features))
+        };
         if features.under(root).is_dir() && !config.systems.own.values().any(reads_features) {
             let remedy = "to run your own, add a system of another name to the config file";
             remarks.push(format!(

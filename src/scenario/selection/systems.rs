@@ -57,7 +57,7 @@ impl Selection {
     /// Returns the selection of the system whose last manifest path is `path`. Returns `None` if
     /// the names do not come from the config file, or if the path alone gives the same objects.
     pub(super) fn system_at(&self, path: &Path, config: &Config) -> Option<Self> {
-        if !self.is_configured {
+        if !self.names_come_from_config {
             return None;
         }
 
@@ -65,7 +65,7 @@ impl Selection {
         for (name, settings) in &config.systems.sources {
             if !settings.is_one_path()
                 && let Some(last) = settings.manifests.last()
-                && root.real(last) == root.real(path)
+                && root.canonicalize(last) == root.canonicalize(path)
             {
                 return Some(self.for_system(name, config));
             }

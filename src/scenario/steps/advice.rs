@@ -94,7 +94,7 @@ impl World {
             DeploymentTraits { set: &set, roles: &roles, redis: &redis, observed: run_traits };
         let mut fix =
             join_applicable(candidates, |condition| traits.meets(condition) == Some(true))?;
-        if redis.of_compose {
+        if redis.is_from_compose {
             fix.text = in_compose_words(&fix.text);
         }
         Some(fix)
@@ -122,7 +122,7 @@ fn join_applicable(candidates: &[ConditionalFix], holds: impl Fn(&str) -> bool) 
 /// definition is a step that is written in Gherkin as a list of other steps. Next come the
 /// failure's own fix, and then the fix from the step's doc comment.
 pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) -> Failure {
-    let failure = failure.override_fix(world.applicable_fix(&changes_from_definition(world)));
+    let failure = failure.override_fix(world.applicable_fix(&fixes_from_definition(world)));
 
     // Turn requested corrections into advice. If the failure comes from a step that this step ran,
     // that is done already, and `corrected_redis` is set.
@@ -143,13 +143,13 @@ pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) 
     if has_other_cause {
         return failure;
     }
-    failure.or_fixed_by(world.applicable_fix(&changes_from_doc_comment(step)))
+    failure.or_fixed_by(world.applicable_fix(&fixes_from_doc_comment(step)))
 }
 
 /// Returns the `Fix` lines of the Gherkin definitions that the current step was expanded from.
-fn changes_from_definition(world: &World) -> Vec<ConditionalFix> {
+fn fixes_from_definition(world: &World) -> Vec<ConditionalFix> {
     let mut fixes = Vec::new();
-    for line in world.stage.case.scenario.steps.fixes(world.step) {
+    for line in world.stage.case.scenario.steps.fixes(world.step_index) {
         let fix = Fix::advice(line.text.clone(), line.is_safe);
         fixes.push(ConditionalFix { conditions: Vec::new(), fix });
     }
@@ -165,7 +165,7 @@ async fn advise_corrections(
 ) -> Option<(Fix, Option<Place>)> {
     // Gather the facts about the manifests as the user wrote them.
     let stage = &world.stage;
-    let written_set = stage.written().ok()?;
+    let written_set = stage.written_manifests().ok()?;
     let roles = Roles::of(&written_set);
     let redis = redis_to_correct(world, &roles, requested.corrections.first()?, place)?;
     let usage = stage.usage(stage.applications().ok()?.as_ref(), redis);
@@ -283,7 +283,7 @@ async fn changed_pod_count(
 
         let workload = match &world.engine.run {
             Some(run) => run.deployment.target.get(key).await?,
-            None => facts.set.get(key).map(|object| object.json.clone()),
+            None => facts.objects.get(key).map(|object| object.json.clone()),
         };
         let replicas = workload.and_then(|workload| workload["spec"]["replicas"].as_u64());
         let (Some(written), Some(tested)) = (server.replicas, replicas) else { continue };
@@ -322,7 +322,7 @@ fn redis_to_correct<'r>(
 
 /// Returns the `Fix` lines of the step's doc comment, with `{1}`, `{2}` and so on replaced by the
 /// step's arguments.
-fn changes_from_doc_comment(step: &BoundStep) -> Vec<ConditionalFix> {
+fn fixes_from_doc_comment(step: &BoundStep) -> Vec<ConditionalFix> {
     let (_, mut fixes) = split_doc_comment(doc_comment(step.function.location));
     for (argument, number) in argument_texts(step).iter().zip(1..) {
         let placeholder = format!("{{{number}}}");
@@ -457,7 +457,7 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
             .flat_map(|guarantee| &guarantee.scenarios);
         let mut steps: Vec<_> = scenarios.flat_map(|scenario| &scenario.steps).collect();
         steps.retain(|step| {
-            let changes = changes_from_doc_comment(
+            let changes = fixes_from_doc_comment(
                 &BoundStep::for_step(step).expect("one function").expect("a function"),
             );
             changes.iter().any(|change| change.fix.text.contains('{'))

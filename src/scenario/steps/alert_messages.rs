@@ -33,7 +33,7 @@ impl From<AlertMistake> for Failure {
             .titled(&mistake.title)
             .titled(&mistake.text)
             .pointing_to(mistake.place)
-            .or_fixed_by(mistake.change.map(|fix| Fix::advice(fix, is_safe_for_data)))
+            .or_fixed_by(mistake.fix.map(|fix| Fix::advice(fix, is_safe_for_data)))
     }
 }
 

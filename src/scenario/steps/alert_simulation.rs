@@ -14,7 +14,7 @@ use crate::{
     scenario::{
         monitoring::{
             AlertExpectation, AlertMismatch, AlertMistake, AlertSimulation, Promtool, Rule,
-            Selector, monitored, why_silent, with_worst_case_delays,
+            Selector, explain_silence, monitored, with_worst_case_delays,
         },
         steps::{Failure, StepResult, stage::ScenarioStage},
     },
@@ -81,19 +81,21 @@ pub(super) async fn check_an_alert_fires(
     }
 
     let longest_allowed_for = limit.saturating_sub(EVALUATION_INTERVAL);
-    let mistakes = why_silent(&rules, simulation, condition, longest_allowed_for);
-    let mut failure = combine_blames(mistakes).unwrap_or_else(|| {
+    let mistakes = explain_silence(&rules, simulation, condition, longest_allowed_for);
+    let mut failure = combine_mistakes(mistakes).unwrap_or_else(|| {
         Failure::violated(format!("no alert fires, and no metric of these pods shows {condition}"))
     });
     if failure.places().is_empty() {
         // A new alert belongs beside the others.
         failure = failure.pointing_to(Some(rules[0].place.clone()));
     }
-    Err(failure.held_against(assumption_behind_silence(stage, &rules, simulation)?))
+    Err(failure.skipped_if_explained_by(assumption_behind_silence(stage, &rules, simulation)?))
 }
 
 /// Combines mistakes in the alert rules into one violation. Returns `None` if there are none.
-pub(super) fn combine_blames(mistakes: impl IntoIterator<Item = AlertMistake>) -> Option<Failure> {
+pub(super) fn combine_mistakes(
+    mistakes: impl IntoIterator<Item = AlertMistake>,
+) -> Option<Failure> {
     Failure::all(mistakes.into_iter().map(Failure::from)).err()
 }
 

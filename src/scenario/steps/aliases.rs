@@ -15,7 +15,7 @@ use std::time::Duration;
 #[given("clients have written to it")]
 async fn clients_have_written_to_it(world: &mut World) -> StepResult {
     // No data is needed if the disruption that the scenario tests cannot happen.
-    if world.engine.impossible.is_some() {
+    if world.engine.impossible_event_reason.is_some() {
         return Ok(());
     }
     data::write_data(world, ClientData::MIXED).await
@@ -36,9 +36,12 @@ async fn every_write_is_still_there(world: &mut World) -> StepResult {
 
     // The check proves nothing, and so cannot pass, unless a successful `When` step or a fault
     // followed the writes.
-    world.require_premise(Premise::ActionSucceeded, !world.fault.has_failed_before(world.step));
+    world.require_premise(
+        Premise::ActionSucceeded,
+        !world.fault_timeline.has_failed_before(world.step_index),
+    );
     world.require_premise(Premise::Change, data::last_change_unix_ns(world).is_ok());
-    data::none_is_lost(world, &comparison).await
+    data::check_none_is_lost(world, &comparison).await
 }
 
 /// Same as `all acknowledged writes are lost`.
@@ -47,5 +50,5 @@ async fn every_write_is_lost(world: &mut World) -> StepResult {
     let (ledger, comparison) = world.comparison().await?;
     // Only writes before the cutoff must be lost, so the latest possible time selects them all.
     let cutoff_unix_ns = u64::MAX;
-    data::all_are_lost(world, &ledger, &comparison, cutoff_unix_ns)
+    data::check_all_are_lost(world, &ledger, &comparison, cutoff_unix_ns)
 }

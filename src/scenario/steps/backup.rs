@@ -25,7 +25,7 @@ const DELAY_SETTING: &str = "rdb-key-save-delay";
 
 /// Whether a later step of the scenario has one of these properties.
 fn is_followed_by(world: &World, properties: &[Property]) -> bool {
-    let mut later_steps = world.stage.case.scenario.steps.iter().skip(world.step + 1);
+    let mut later_steps = world.stage.case.scenario.steps.iter().skip(world.step_index + 1);
     later_steps.any(|step| properties.iter().any(|property| property.applies_to(step)))
 }
 
@@ -38,8 +38,8 @@ fn may_restore_later(world: &World) -> bool {
 }
 
 /// Whether writes of the current step may be newer than a backup that a later step checks.
-pub(super) fn is_past_the_backup(world: &World) -> bool {
-    world.fault.has_operation_before(world.step)
+pub(super) fn is_after_checked_backup(world: &World) -> bool {
+    world.fault_timeline.has_operation_before(world.step_index)
         && is_followed_by(world, &[Property::ChecksBackup, Property::ChecksRestore])
 }
 
@@ -50,7 +50,7 @@ fn may_take_backup(world: &World, commands: &str, has_bgsave: bool) -> bool {
         return is_followed_by(world, &[Property::ChecksBackup]) || may_restore_later(world);
     }
 
-    let current_step = world.stage.case.scenario.steps.get(world.step);
+    let current_step = world.stage.case.scenario.steps.get(world.step_index);
     let runs_job = current_step.is_some_and(|step| Property::RunsJob.applies_to(step));
     let runs_script = commands.contains(".sh");
     (runs_job || runs_script)
@@ -68,7 +68,7 @@ impl SlowSnapshots {
     /// `BGSAVE` would still be complete.
     pub(super) async fn start_if_backup(world: &mut World, commands: &str) -> StepResult<Self> {
         let has_bgsave = commands.to_uppercase().contains("BGSAVE");
-        if !may_take_backup(world, commands, has_bgsave) || world.grounds.data_was_deleted {
+        if !may_take_backup(world, commands, has_bgsave) || world.premises.data_was_deleted {
             return Ok(Self::default());
         }
         let Some(run) = world.engine.run.clone() else { return Ok(Self::default()) };
@@ -131,8 +131,8 @@ fn count_keys(info: &str) -> u64 {
 
 /// Replaces the snapshots that still hold the data, after a step has deleted that data between a
 /// backup and its restore.
-pub(super) async fn save_deletion(world: &mut World) -> StepResult {
-    if !world.grounds.data_was_deleted || !may_restore_later(world) {
+pub(super) async fn replace_snapshots_after_deletion(world: &mut World) -> StepResult {
+    if !world.premises.data_was_deleted || !may_restore_later(world) {
         return Ok(());
     }
 
@@ -142,11 +142,11 @@ pub(super) async fn save_deletion(world: &mut World) -> StepResult {
             continue;
         }
         // Unless a step may have copied it, the snapshot itself is the backup and must stay.
-        let is_replaced =
-            world.fault.may_have_copied_files() && save_snapshot(world, &master.endpoint).await?;
+        let is_replaced = world.fault_timeline.may_have_copied_files()
+            && save_snapshot(world, &master.endpoint).await?;
         are_all_replaced &= is_replaced;
     }
-    world.grounds.files_were_deleted = are_all_replaced;
+    world.premises.files_were_deleted = are_all_replaced;
     Ok(())
 }
 
@@ -163,7 +163,7 @@ async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> StepR
 /// backup.
 pub(super) fn qualify_restore(world: &mut World) {
     let first_step = 0;
-    if !world.grounds.files_were_deleted && world.fault.has_hit_redis_since(first_step) {
+    if !world.premises.files_were_deleted && world.fault_timeline.has_hit_redis_since(first_step) {
         let remedy =
             "between the steps of backup and restore, add: When everything is deleted by FLUSHALL";
         fault_caveats::add_caveat(

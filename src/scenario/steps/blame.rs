@@ -19,8 +19,11 @@ pub(super) struct CompletedProcedure {
 
 /// Records that the current step has run this procedure.
 pub(super) fn record_procedure(world: &mut World, name: String, place: Place) {
-    let procedure =
-        CompletedProcedure { name, place: world.stage.original_place(place), step: world.step };
+    let procedure = CompletedProcedure {
+        name,
+        place: world.stage.original_place(place),
+        step: world.step_index,
+    };
     *world.state.get_mut::<Option<CompletedProcedure>>() = Some(procedure);
 }
 
@@ -29,7 +32,7 @@ pub(super) fn last_procedure(world: &World) -> Option<&CompletedProcedure> {
     let procedure = world.state.get::<Option<CompletedProcedure>>().as_ref()?;
 
     // A step's role is its purpose in the scenario, which may differ from its keyword.
-    let earlier_steps = world.stage.case.scenario.steps.with_roles().take(world.step);
+    let earlier_steps = world.stage.case.scenario.steps.with_roles().take(world.step_index);
     let mut steps_since_procedure = earlier_steps.skip(procedure.step + 1);
     let has_later_action = steps_since_procedure
         .any(|(step, role)| role == StepType::When || Property::InjectsFault.applies_to(step));

@@ -65,10 +65,10 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
         }
 
         let on_server =
-            if answers.len() > 1 { format!(" on {}", answer.origin.title) } else { String::new() };
+            if answers.len() > 1 { format!(" on {}", answer.source.title) } else { String::new() };
         let mut failure = wrong_answer(command, &answer.text, expected, &on_server);
         if command.to_uppercase().starts_with("CONFIG ") {
-            failure = failure.pointing_to(answer.origin.place.clone());
+            failure = failure.pointing_to(answer.source.place.clone());
         }
         failures.push(failure);
     }

@@ -17,7 +17,7 @@ use std::{collections::HashMap, sync::LazyLock};
 
 /// The name and the regular expression of each parameter type that this crate adds to those of
 /// Cucumber.
-pub(crate) static PATTERNS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
+pub(crate) static PARAMETER_PATTERNS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     let parameter_types = GRAMMAR.0;
     parameter_types
         .iter()
@@ -126,7 +126,8 @@ fn parameter_number(group_name: Option<&str>) -> Option<&str> {
 /// Compiles the Cucumber expressions of all steps.
 ///
 /// Cucumber's own compiler is generic over a type that each step generates for its parameters, so
-/// it would be built once for each step. This one ignores that type and uses [`PATTERNS`].
+/// it would be built once for each step. This one ignores that type and uses
+/// [`PARAMETER_PATTERNS`].
 pub(crate) struct Expression;
 
 impl Expression {
@@ -141,7 +142,7 @@ impl Expression {
 
 fn compile(expression: &str) -> Result<Regex, String> {
     let patterns: HashMap<&str, &str> =
-        PATTERNS.iter().map(|(name, pattern)| (*name, pattern.as_str())).collect();
+        PARAMETER_PATTERNS.iter().map(|(name, pattern)| (*name, pattern.as_str())).collect();
     cucumber_rs::codegen::Expression::regex_with_parameters(expression, &patterns)
         .map_err(|error| error.to_string())
 }

@@ -20,7 +20,7 @@ use crate::{
         client_pods::client_or_new,
         faults::{
             CLIENT_RECONNECT_TIMEOUT, MAX_REAL_TIME_BOUND, PersistenceInBound,
-            await_delayed_refusal, fault_caveats, watch::updated_run,
+            await_delayed_refusal, fault_caveats, watch::run_with_updated_records,
         },
         later_loss,
         manifests::claims::ClaimResize,
@@ -60,14 +60,14 @@ pub(super) struct ScenarioData {
     /// The steps whose writes are recorded, in order.
     writing_steps: Vec<WritingStep>,
     /// The index of the step that started the clients that keep writing.
-    writing_since: usize,
+    background_writing_step: usize,
     /// The databases that the writing steps wrote to.
     databases: BTreeSet<u32>,
     /// How old the writes were allowed to get before a fault. It is the shortest such age among the
     /// faults since a step last checked a bound.
-    aged_for: Option<Duration>,
+    write_age_at_faults: Option<Duration>,
     /// Set by the first fault if the bound is too long to wait for.
-    shortened: Option<ShortenedRun>,
+    shortened_run: Option<ShortenedRun>,
     /// When an isolated master began to refuse writes.
     pub(super) refusing_since: Option<Instant>,
     /// Nodes that are cordoned for a time.
@@ -75,7 +75,7 @@ pub(super) struct ScenarioData {
     /// The volume claims that Redis had at an earlier step.
     pub(super) claims: BTreeSet<String>,
     /// An attempt to make a claim larger.
-    pub(super) growth: Option<ClaimResize>,
+    pub(super) claim_resize: Option<ClaimResize>,
 }
 
 /// A step of the scenario whose writes are recorded.
@@ -189,7 +189,7 @@ impl World {
     }
 
     /// Like [`Self::command`], for this database of the master.
-    pub(crate) async fn in_database(
+    pub(crate) async fn command_in_database(
         &mut self,
         database: u64,
         arguments: &[&str],
@@ -200,7 +200,7 @@ impl World {
 
     /// Returns the keys that match a pattern in this database of the master.
     pub(crate) async fn keys(&mut self, database: u64, pattern: &str) -> StepResult<Vec<String>> {
-        let answer = self.in_database(database, &["KEYS", pattern]).await?;
+        let answer = self.command_in_database(database, &["KEYS", pattern]).await?;
         let Some(keys) = answer.as_array() else { return Ok(Vec::new()) };
         Ok(keys.iter().filter_map(Value::as_str).map(str::to_owned).collect())
     }
@@ -211,8 +211,9 @@ impl World {
         let allowed_loss = longest_allowed_loss(self);
         let Some(last_writes) = self.data.writing_steps.last().copied() else { return Ok(()) };
 
-        let shortest_age_so_far = self.data.aged_for.unwrap_or(Duration::MAX);
-        self.data.aged_for = Some(allowed_loss.unwrap_or_default().min(shortest_age_so_far));
+        let shortest_age_so_far = self.data.write_age_at_faults.unwrap_or(Duration::MAX);
+        self.data.write_age_at_faults =
+            Some(allowed_loss.unwrap_or_default().min(shortest_age_so_far));
         let Some(bound) = allowed_loss else { return Ok(()) };
 
         // A long bound is not waited for if Redis can persist the writes now.
@@ -220,7 +221,7 @@ impl World {
             let old_until_ns = now_unix_ns();
             if let Some(masters) = Box::pin(self.persist_early(run, bound)).await? {
                 let shortened_run = ShortenedRun { bound, old_until_ns, masters: Vec::new() };
-                self.data.shortened.get_or_insert(shortened_run).masters.extend(masters);
+                self.data.shortened_run.get_or_insert(shortened_run).masters.extend(masters);
                 return Ok(run.poll_for(PROPAGATION_TIME).await?);
             }
             self.stage.note("SAVE is disabled, so the run waited for the whole time");
@@ -253,7 +254,7 @@ impl World {
     /// the masters.
     pub(super) async fn comparison(&mut self) -> StepResult<(Ledger, Comparison)> {
         fault_caveats::require_finished_rollout(self).await?;
-        updated_run(self).await?;
+        run_with_updated_records(self).await?;
 
         let run = recovered_run(self).await?;
         if run.has_faults() && !run.has_lasting_fault() {
@@ -295,12 +296,12 @@ impl World {
         let ledger = run.ledger(with_background_writes);
         self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
         self.note_outage(run, &ledger, &comparison);
-        self.engine.compared = Some(comparison.clone());
+        self.engine.last_comparison = Some(comparison.clone());
         Ok((ledger, comparison))
     }
 
     /// Stops the clients. Fails if they could not write for longer than `limit` after any fault.
-    pub(super) async fn outage_is_within(&mut self, limit: Duration) -> StepResult {
+    pub(super) async fn check_outage_is_within(&mut self, limit: Duration) -> StepResult {
         let ledger = self.ledger().await?;
         let run = self.run().await?;
         let faults = possible_faults_unix_ns(self);
@@ -350,7 +351,9 @@ fn writes_span(ledger: &Ledger, moment_unix_ns: u64) -> bool {
 /// applied, since the writes began counts too: it may block clients without ending a process.
 fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
     let mut faults = world.faults_unix_ns();
-    if let Some(moment) = world.fault.first_action_since(world.data.writing_since) {
+    if let Some(moment) =
+        world.fault_timeline.first_action_since(world.data.background_writing_step)
+    {
         let first_action = unix_ns(moment);
         if faults.first().is_none_or(|first_fault| first_action < *first_fault) {
             faults.insert(0, first_action);
@@ -388,16 +391,16 @@ async fn write_and_record(world: &mut World, data: run::ClientData, count: u64) 
     run.write(data, count, like_applications).await?;
 
     // An earlier deletion did not hit these writes, but it still explains the loss of older ones.
-    if world.grounds.data_was_deleted {
-        world.grounds.data_was_deleted = false;
-        world.grounds.allows_loss = true;
+    if world.premises.data_was_deleted {
+        world.premises.data_was_deleted = false;
+        world.premises.allows_loss = true;
     }
     record_writing_step(world, data);
     Ok(())
 }
 
 fn record_writing_step(world: &mut World, data: run::ClientData) {
-    let step = WritingStep { index: world.step, acknowledged_unix_ns: now_unix_ns() };
+    let step = WritingStep { index: world.step_index, acknowledged_unix_ns: now_unix_ns() };
     world.data.writing_steps.push(step);
 
     if data.keys.is_empty() {
@@ -415,14 +418,14 @@ pub(super) fn record_flush(world: &mut World, database: Option<u32>) {
         Some(database) => world.data.databases.contains(&database),
         None => !world.data.databases.is_empty(),
     };
-    world.grounds.data_was_deleted |= had_data;
+    world.premises.data_was_deleted |= had_data;
 }
 
 /// Starts clients that write in the background until a later step stops them.
 pub(crate) async fn keep_writing(world: &mut World, data: run::ClientData) -> StepResult {
     let run = world.steady_run().await?;
     run.keep_writing(data).await?;
-    world.data.writing_since = world.step;
+    world.data.background_writing_step = world.step_index;
     record_writing_step(world, data);
 
     // If clients fail by their usual route, the run connects straight to the pods. Applications do
@@ -517,7 +520,7 @@ fn record_shortened_pass(world: &mut World, run: &SurvivalRun, shortened: &Short
         mechanism,
         text,
     );
-    world.stage.assumed.add(assumption);
+    world.stage.assumptions.add(assumption);
 }
 
 /// Whether a pod that was a replica before the faults is now a master.
@@ -532,12 +535,12 @@ fn has_failed_over(run: &SurvivalRun) -> bool {
 /// Returns when the last fault or other `When` step began, by the clock of the clients. Fails
 /// unless it came after the first writes.
 pub(super) fn last_change_unix_ns(world: &World) -> StepResult<u64> {
-    if world.fault.has_failed_before(world.step) {
+    if world.fault_timeline.has_failed_before(world.step_index) {
         return Err(Failure::broken(Premise::ActionSucceeded.reason()));
     }
 
     let first_writes = world.data.writing_steps.first();
-    match first_writes.and_then(|step| world.fault.last_change_since(step.index + 1)) {
+    match first_writes.and_then(|step| world.fault_timeline.last_change_since(step.index + 1)) {
         Some(began) => Ok(unix_ns(began)),
         None => Err(Failure::broken(
             "no fault follows the writes; add one or another `When` step, such as: When Redis is \
@@ -558,7 +561,7 @@ declare!(clients_have_written: RecordsWrites);
 #[given(expr = "clients have written {data}")]
 async fn clients_have_written(world: &mut World, data: words::Data) -> StepResult {
     // No data is needed if the scenario's event cannot happen.
-    if world.engine.impossible.is_some() {
+    if world.engine.impossible_event_reason.is_some() {
         return Ok(());
     }
     write_data(world, data.0).await
@@ -582,14 +585,14 @@ async fn writes_are_lost(world: &mut World, amount: words::Amount) -> StepResult
     let fault_unix_ns = last_change_unix_ns(world)?;
 
     if expects_all_lost {
-        all_are_lost(world, &ledger, &comparison, fault_unix_ns)
+        check_all_are_lost(world, &ledger, &comparison, fault_unix_ns)
     } else {
-        none_is_lost(world, &comparison).await
+        check_none_is_lost(world, &comparison).await
     }
 }
 
 /// Fails with a diagnosis unless the comparison found the data intact.
-pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> StepResult {
+pub(super) async fn check_none_is_lost(world: &mut World, comparison: &Comparison) -> StepResult {
     let is_intact = comparison.is_whole();
     if is_intact {
         qualify_kept_writes(world).await?;
@@ -610,7 +613,7 @@ pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> 
 /// Adds the caveats that apply to a check which found the writes intact. A caveat is a note beside
 /// the pass, which says that the check has proven less than its text claims.
 async fn qualify_kept_writes(world: &mut World) -> StepResult {
-    if world.grounds.data_was_deleted || world.grounds.block_flushes {
+    if world.premises.data_was_deleted || world.premises.commands_may_flush {
         backup::qualify_restore(world);
     }
 
@@ -620,7 +623,7 @@ async fn qualify_kept_writes(world: &mut World) -> StepResult {
 }
 
 /// Fails unless every write that was acknowledged before `fault_unix_ns` is lost.
-pub(super) fn all_are_lost(
+pub(super) fn check_all_are_lost(
     world: &mut World,
     ledger: &Ledger,
     comparison: &Comparison,
@@ -639,14 +642,14 @@ pub(super) fn all_are_lost(
         let mut failure =
             Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}"))
                 .titled(&format!("{kept} acknowledged writes are still there, expected none"));
-        if let Some(storage) = world.lasting_storage() {
+        if let Some(storage) = world.describe_persistent_storage() {
             failure = failure.titled(&format!("{kept} writes are kept, expected none: {storage}"));
         }
         return Err(failure.pointing_to(world.stage.place_of_data()));
     }
 
     fault_caveats::qualify_total_loss(world);
-    world.grounds.allows_loss = true;
+    world.premises.allows_loss = true;
     world.stage.note(comparison.to_string());
     Ok(())
 }
@@ -657,7 +660,7 @@ declare!(little_is_lost: LimitsLoss);
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult {
     let words::Duration(bound) = limit;
-    if world.data.aged_for.is_some_and(|age| age < bound) {
+    if world.data.write_age_at_faults.is_some_and(|age| age < bound) {
         return Err(Failure::unprepared_by("each When before it"));
     }
 
@@ -665,11 +668,11 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
     let run = world.run().await?;
     // Fail unless a fault followed the writes.
     last_change_unix_ns(world)?;
-    if let Some(shortened) = world.data.shortened.clone() {
+    if let Some(shortened) = world.data.shortened_run.clone() {
         judge_shortened_run(world, &run, &comparison, &shortened).await?;
     }
 
-    let (lost_before_faults, lost_ms) = run.observation.borrow().loss();
+    let (lost_before_faults, lost_ms) = run.observation.borrow().lost_count_and_period_ms();
     let exceeds_bound = Duration::from_millis(lost_ms) > bound;
     // A phantom is a stored value that no client sent, or whose write was refused.
     let has_phantom_values = comparison.phantom > 0;
@@ -695,11 +698,11 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
         return Err(Failure::skipped(format!("{reason}: {comparison}")));
     }
 
-    let has_fault = world.fault.began().is_some();
+    let has_fault = world.fault_timeline.last_fault_or_healing().is_some();
     world.require_premise(Premise::AtLeastOne("fault"), has_fault);
     qualify_kept_writes(world).await?;
-    world.data.aged_for = None;
-    world.grounds.allows_loss = true;
+    world.data.write_age_at_faults = None;
+    world.premises.allows_loss = true;
     world.stage.note(comparison.to_string());
     Ok(())
 }
@@ -712,7 +715,7 @@ declare!(the_outage_lasts: IgnoresData);
 #[then(expr = "the outage lasts at most {duration}")]
 async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> StepResult {
     let words::Duration(limit) = limit;
-    let run = updated_run(world).await?;
+    let run = run_with_updated_records(world).await?;
     let are_clients_writing = run.write_progress().is_some();
     if are_clients_writing {
         await_delayed_refusal(world, &run).await?;
@@ -724,7 +727,7 @@ async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> StepResu
             run.await_goal(WaitGoal::Recovered, None).await?;
         }
     }
-    world.outage_is_within(limit).await
+    world.check_outage_is_within(limit).await
 }
 
 declare!(clients_were_without_redis: IgnoresData);
@@ -737,7 +740,7 @@ async fn clients_were_without_redis(world: &mut World) -> StepResult {
     if ledger.outage().is_none() && ledger.servers() <= 1 {
         return Err(Failure::violated("no client missed Redis at all while its pod was away"));
     }
-    world.outage_is_within(Duration::MAX).await
+    world.check_outage_is_within(Duration::MAX).await
 }
 
 declare!(one_single_redis_answered: IgnoresData);
@@ -779,7 +782,7 @@ async fn keys_are_written(world: &mut World, count: u64) -> StepResult {
                 &format!("were not read back; write at most {MAX_RECORDED_WRITES} in one step"),
             );
         } else if count > 0 {
-            let data = run::ClientData { keys: &[(DATABASE, "bulk:")], ..run::ClientData::KEYS };
+            let data = run::ClientData { keys: &[(DATABASE, "bulk:")], ..run::ClientData::STRINGS };
             return write_and_record(world, data, count).await;
         }
     }
@@ -796,5 +799,5 @@ fn may_be_read_back(world: &World) -> bool {
         .into_iter()
         .any(|check| steps.any_has(check));
     let has_recorded_writes = !world.data.writing_steps.is_empty();
-    (has_check || has_recorded_writes) && !backup::is_past_the_backup(world)
+    (has_check || has_recorded_writes) && !backup::is_after_checked_backup(world)
 }

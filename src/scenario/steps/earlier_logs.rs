@@ -148,8 +148,8 @@ fn may_need_logs(world: &World) -> bool {
     // The user's Rust code can insert steps, which are not known in advance. So any check may
     // follow a fault that such code inserts.
     let is_fault_from_user_code = world.has_inserted_steps()
-        && steps.get(world.step).is_some_and(|step| Property::InjectsFault.applies_to(step));
-    is_fault_from_user_code || steps.iter().skip(world.step).any(is_negative_log_check)
+        && steps.get(world.step_index).is_some_and(|step| Property::InjectsFault.applies_to(step));
+    is_fault_from_user_code || steps.iter().skip(world.step_index).any(is_negative_log_check)
 }
 
 /// Whether the step checks that something is absent from a log.

@@ -47,7 +47,7 @@ pub struct Failure {
     has_loss: bool,
     circumstance: Option<Circumstance>,
     /// The difference between the run and production that explains the failure.
-    record: Option<Box<Assumption>>,
+    assumption: Option<Box<Assumption>>,
 }
 
 /// A reason why a failure may say nothing about the deployment under test.
@@ -94,7 +94,7 @@ impl Failure {
             is_blocked: false,
             has_loss: false,
             circumstance: None,
-            record: None,
+            assumption: None,
         }
     }
 
@@ -448,7 +448,7 @@ impl Failure {
     /// Makes a violation inconclusive if `stall` has evidence that the machine stalled. Use it for
     /// violations that depend on time.
     #[must_use]
-    pub(crate) fn stalled_if(self, stall: Option<String>) -> Self {
+    pub(crate) fn inconclusive_if_stalled(self, stall: Option<String>) -> Self {
         if self.is_violation() && stall.is_some() {
             self.undecided_if(stall).due_to(Some(Circumstance::Stall))
         } else {
@@ -461,20 +461,20 @@ impl Failure {
     /// The assumption is a difference from production that concerns only this failure. The result
     /// of the scenario lists it.
     #[must_use]
-    pub(crate) fn held_against(self, assumption: Option<Assumption>) -> Self {
+    pub(crate) fn skipped_if_explained_by(self, assumption: Option<Assumption>) -> Self {
         let Some(assumption) = assumption.filter(Assumption::explains_failure) else { return self };
 
         let mut failure =
             self.downgrade_violation(Some(assumption.text.clone()), FailureReason::Skipped);
-        if failure.record.is_none() {
-            failure.record = Some(Box::new(assumption));
+        if failure.assumption.is_none() {
+            failure.assumption = Some(Box::new(assumption));
         }
         failure
     }
 
     /// Returns the difference from production that explains the failure.
-    pub(crate) fn record(&self) -> Option<&Assumption> {
-        self.record.as_deref()
+    pub(crate) fn assumption(&self) -> Option<&Assumption> {
+        self.assumption.as_deref()
     }
 
     /// Turns a violation into a skipped check if `doubt` gives a reason.

@@ -147,7 +147,7 @@ impl BoundStep {
             // A step without a function of its own only runs other steps, whose failures are
             // explained already.
             Ok(Err(failure)) if has_step_function(&self.context.step) => {
-                Err(Box::pin(dependencies::explain(world, failure)).await)
+                Err(Box::pin(dependencies::add_cause(world, failure)).await)
             }
             Ok(result) => result,
             Err(panic) => Err(Failure::broken(panic_message(panic.as_ref()))),

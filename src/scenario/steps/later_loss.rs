@@ -16,9 +16,9 @@ use crate::{
 };
 
 // The names of Redis commands and of the methods of client libraries, in lower case.
-const FLUSHING: [&str; 2] = ["flushall", "flushdb"];
-const LISTING: [&str; 5] = ["keys", "scan", "scan_each", "scan_iter", "scaniterator"];
-const REMOVING: [&str; 5] = ["del", "delete", "expire", "pexpire", "unlink"];
+const FLUSH_COMMANDS: [&str; 2] = ["flushall", "flushdb"];
+const LIST_COMMANDS: [&str; 5] = ["keys", "scan", "scan_each", "scan_iter", "scaniterator"];
+const REMOVE_COMMANDS: [&str; 5] = ["del", "delete", "expire", "pexpire", "unlink"];
 
 /// Programs that run an application's code.
 const RUNTIMES: [&str; 10] =
@@ -85,7 +85,7 @@ fn report_hidden_code(world: &mut World, container: &Container<'_>) {
     let object = container.workload.object;
     let reason = format!(
         "{} uses this Redis, and the test cannot see what its code deletes later",
-        object.subject()
+        object.report_name()
     );
     if object.kind() == "CronJob" {
         caveat::add(world, format!("unless {} deletes them later", object.written_name()), reason);
@@ -153,7 +153,7 @@ fn has_address_of(
 
 /// Whether one of the calls names a Service of this server.
 fn is_called(server: &Server, calls: &[HostCall]) -> bool {
-    server.services.iter().any(|service| calls.iter().any(|call| call.names(service)))
+    server.services.iter().any(|service| calls.iter().any(|call| call.names_service(service)))
 }
 
 /// Whether a container may use this Redis from code that the manifests do not show.
@@ -178,7 +178,7 @@ fn is_client_with_hidden_code(
 /// Whether a command runs a program of the application or a language runtime, rather than a
 /// standard tool or a script from the manifests.
 fn runs_code_of_its_image(command: &ScriptCommand) -> bool {
-    if command.is_followed || command.is_redis_cli() {
+    if command.calls_recorded_script || command.is_redis_cli() {
         return false;
     }
     let Some(path) = command.words.first() else { return false };
@@ -209,7 +209,7 @@ fn describe_bulk_deletion(
     let (path, _) = files
         .iter()
         .find(|(_, text)| deletes_in_bulk(text) || (has_crontab && deletes_with_redis_cli(text)))?;
-    Some(format!("{path} of {} deletes or expires keys", container.workload.object.subject()))
+    Some(format!("{path} of {} deletes or expires keys", container.workload.object.report_name()))
 }
 
 /// Whether a program calls a client library to empty a database, or to list and to remove keys.
@@ -229,7 +229,7 @@ fn deletes_in_bulk(program: &str) -> bool {
         code_lines.flat_map(|line| line.split('.').skip(1)).map(leading_name).collect();
 
     let calls_any = |names: &[&str]| methods.iter().any(|method| names.contains(method));
-    calls_any(&FLUSHING) || (calls_any(&LISTING) && calls_any(&REMOVING))
+    calls_any(&FLUSH_COMMANDS) || (calls_any(&LIST_COMMANDS) && calls_any(&REMOVE_COMMANDS))
 }
 
 /// Returns the identifier that the text begins with.
@@ -251,7 +251,7 @@ fn deletes_with_redis_cli(script: &str) -> bool {
         .collect();
 
     let sends_any = |names: &[&str]| cli_lines.iter().any(|line| has_any_word(line, names));
-    sends_any(&FLUSHING) || (sends_any(&LISTING) && sends_any(&REMOVING))
+    sends_any(&FLUSH_COMMANDS) || (sends_any(&LIST_COMMANDS) && sends_any(&REMOVE_COMMANDS))
 }
 
 fn has_any_word(line: &str, words: &[&str]) -> bool {
@@ -267,7 +267,7 @@ fn find_deleting_command(commands: &[ScriptCommand]) -> Option<&ScriptCommand> {
     let flush_command = cli_commands
         .iter()
         .copied()
-        .find(|command| is_given_any(command, &FLUSHING) && !command.has_argument("acl"));
+        .find(|command| is_given_any(command, &FLUSH_COMMANDS) && !command.has_argument("acl"));
     if flush_command.is_some() {
         return flush_command;
     }
@@ -281,7 +281,7 @@ fn find_deleting_command(commands: &[ScriptCommand]) -> Option<&ScriptCommand> {
 
 /// Whether the command line or the input of the command contains one of these words.
 fn is_given_any(command: &ScriptCommand, words: &[&str]) -> bool {
-    words.iter().any(|word| command.is_given(word))
+    words.iter().any(|word| command.contains_words(word))
 }
 
 #[cfg(test)]

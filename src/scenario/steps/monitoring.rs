@@ -23,13 +23,13 @@ use crate::{
     scenario::{
         monitoring::{
             AlertExpectation, AlertSimulation, Dashboard, Labels, Measure, Promtool, Rule, Sample,
-            Selector, SimulatedFailure, has_monitor_without_exporter, monitored,
-            monitors_other_targets, target, why_early, wrong_labels,
+            Selector, SimulatedFailure, fix_for_early_alert, has_monitor_without_exporter,
+            monitored, monitors_other_targets, target, wrong_labels,
         },
         steps::{
             Failure, Premise, StepResult, World,
             alert_simulation::{
-                EVALUATION_INTERVAL, check_an_alert_fires, check_no_alert_fires, combine_blames,
+                EVALUATION_INTERVAL, check_an_alert_fires, check_no_alert_fires, combine_mistakes,
                 has_fired, has_metric, prometheus_rules, simulate, unknown_labels_assumption,
             },
             stage::{ScenarioStage, obstacles::missing_image},
@@ -264,7 +264,7 @@ async fn each_redis_is_up(world: &mut World) -> StepResult {
         if up.value < 1.0 {
             let mut failure = redis_is_down(up, &samples, &exporters);
             // After a fault, the settings of the exporter need not be the cause.
-            if world.fault.began().is_none() {
+            if world.fault_timeline.last_fault_or_healing().is_none() {
                 failure = failure.fixed_by(
                     "Give the exporter the address, TLS options and login of Redis. \
                      `REDIS_PASSWORD` holds the password itself.",
@@ -320,7 +320,7 @@ async fn a_monitor_leads_to_each(world: &mut World) -> StepResult {
 /// A selector in the query of an alert, a recording rule or a dashboard panel.
 struct MetricUse {
     /// The owner of the query, as a message names it: `alert RedisDown`, `panel "Memory"`.
-    reader: String,
+    query_owner: String,
     place: Place,
     selector: Selector,
 }
@@ -346,7 +346,7 @@ async fn the_series_of_alerts_exist(world: &mut World) -> StepResult {
         for selector in &rule.selectors {
             if !recorded_metrics.contains(&selector.name()) {
                 uses.push(MetricUse {
-                    reader: format!("{kind} {}", rule.name),
+                    query_owner: format!("{kind} {}", rule.name),
                     place: rule.place.clone(),
                     selector: selector.clone(),
                 });
@@ -372,7 +372,7 @@ async fn the_series_of_the_dashboard_exist(world: &mut World) -> StepResult {
                 .place_in_config_maps(&format!("{title:?}"))
                 .filter(|place| place.file == dashboard.place.file)
                 .unwrap_or_else(|| dashboard.place.clone());
-            uses.push(MetricUse { reader: format!("panel {title:?}"), place, selector });
+            uses.push(MetricUse { query_owner: format!("panel {title:?}"), place, selector });
         }
     }
     check_metrics_are_served(world, &uses).await
@@ -421,7 +421,7 @@ async fn check_metrics_are_served(world: &mut World, uses: &[MetricUse]) -> Step
         .collect();
     // If the real labels are unknown, a missing series skips the check and is no violation.
     let unknown_labels = unknown_labels_assumption(&world.stage)?;
-    Failure::all(failures).map_err(|failure| failure.held_against(unknown_labels))?;
+    Failure::all(failures).map_err(|failure| failure.skipped_if_explained_by(unknown_labels))?;
 
     report_unchecked_metrics(world, &from_elsewhere, &samples)?;
     world.stage.note(format!("{} selectors find their series", from_exporters.len()));
@@ -431,8 +431,8 @@ async fn check_metrics_are_served(world: &mut World, uses: &[MetricUse]) -> Step
 /// Returns the violation for a selector that finds none of the samples. It blames the wrong labels
 /// if there are any, and otherwise the name of the metric.
 fn explain_missing_series(metric: &MetricUse, samples: &[Sample]) -> Failure {
-    let MetricUse { reader, place, selector } = metric;
-    if let Some(failure) = combine_blames(wrong_labels(reader, place, selector, samples.iter())) {
+    let MetricUse { query_owner: reader, place, selector } = metric;
+    if let Some(failure) = combine_mistakes(wrong_labels(reader, place, selector, samples.iter())) {
         return failure;
     }
 
@@ -462,7 +462,10 @@ fn report_unchecked_metrics(
             continue;
         };
         let name = metric.selector.name();
-        world.record_not_checked(metric.reader.clone(), &format!("reads {name}, which {reason}"));
+        world.record_not_checked(
+            metric.query_owner.clone(),
+            &format!("reads {name}, which {reason}"),
+        );
     }
     Ok(())
 }
@@ -492,7 +495,7 @@ async fn the_client_is_scraped(world: &mut World) -> StepResult {
         let text = "the monitor for the cache's client selects nothing in these manifests; check \
                     its selector against your application";
         // The step passes, and the report says that the pass assumes such a client.
-        world.stage.assumed.add(Assumption::new(
+        world.stage.assumptions.add(Assumption::new(
             AssumptionKind::Invented,
             VerdictEffect::Helps,
             subject,
@@ -562,7 +565,7 @@ async fn each_alert_can_fire(world: &mut World) -> StepResult {
         .map(|alert| explain_never_firing(alert.original, &simulations[0]))
         .collect();
     let unknown_labels = unknown_labels_assumption(&world.stage)?;
-    Failure::all(failures).map_err(|failure| failure.held_against(unknown_labels))
+    Failure::all(failures).map_err(|failure| failure.skipped_if_explained_by(unknown_labels))
 }
 
 /// An alert of the manifests, and its copy with a unique name that promtool evaluates.
@@ -592,7 +595,7 @@ fn explain_never_firing(alert: &Rule, simulation: &AlertSimulation) -> Failure {
     let mistakes = alert.selectors.iter().flat_map(|selector| {
         wrong_labels(&alert.name, &alert.place, selector, simulation.series())
     });
-    if let Some(failure) = combine_blames(mistakes) {
+    if let Some(failure) = combine_mistakes(mistakes) {
         return failure;
     }
 
@@ -675,7 +678,7 @@ async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) ->
     let scrape_interval = AlertSimulation::STEP;
     let silent_until = failure_start + delay - scrape_interval;
     check_no_alert_fires(&world.stage, &simulation, silent_until, |alert| {
-        Some(why_early(alert, delay))
+        Some(fix_for_early_alert(alert, delay))
     })
     .await?;
     check_an_alert_fires(&world.stage, &simulation, &trouble, delay + EVALUATION_INTERVAL).await

@@ -7,7 +7,7 @@
 use crate::{
     plan::spec::declare,
     scenario::steps::{Circumstance, Failure, StepResult, World},
-    verdicts::{Outcome, finding::Finding, title::not_met},
+    verdicts::{Outcome, finding::Finding, title::not_met_title},
 };
 use cucumber::{gherkin::StepType, given, then};
 
@@ -17,7 +17,7 @@ pub(in crate::scenario::steps) struct Recommendations {
     /// The remaining steps are recommendations.
     active: bool,
     /// The guarantee itself is checked by an earlier step or by another scenario.
-    follows_a_check: bool,
+    is_guarantee_checked: bool,
     warnings: Vec<Finding>,
 }
 
@@ -25,7 +25,7 @@ impl Recommendations {
     /// Whether the remaining steps are recommendations, and the guarantee itself is checked without
     /// them.
     pub(super) fn is_beyond_the_guarantee(&self) -> bool {
-        self.active && self.follows_a_check
+        self.active && self.is_guarantee_checked
     }
 }
 
@@ -41,8 +41,8 @@ impl World {
                 let title = match failure.title() {
                     Some(title) => title.to_owned(),
                     None => {
-                        let step = case.scenario.step_as_written(self.step);
-                        not_met(&step, &case.scenario.name, &case.guarantee)
+                        let step = case.scenario.step_as_written(self.step_index);
+                        not_met_title(&step, &case.scenario.name, &case.guarantee)
                     }
                 };
                 let warning = self.advice(&failure).into_warning(case, title, &message);
@@ -72,7 +72,7 @@ pub(crate) fn warn_if_recommended(world: &mut World, failure: Failure) -> StepRe
     }
 
     // A scenario that has checked nothing must not pass because its setup was skipped.
-    let may_pass = failure.is_violation() || world.recommendations.follows_a_check;
+    let may_pass = failure.is_violation() || world.recommendations.is_guarantee_checked;
     if may_pass { world.warn(failure) } else { Err(failure) }
 }
 
@@ -93,9 +93,9 @@ async fn the_rest_is_recommended(world: &mut World) -> StepResult {
 
     let steps = &world.stage.case.scenario.steps;
     let follows_a_check =
-        steps.with_roles().take(world.step).any(|(_, role)| role == StepType::Then);
+        steps.with_roles().take(world.step_index).any(|(_, role)| role == StepType::Then);
     // A built-in guarantee has other scenarios that check it. A user's may have only this one.
-    world.recommendations.follows_a_check = world.stage.case.is_built_in() || follows_a_check;
+    world.recommendations.is_guarantee_checked = world.stage.case.is_built_in() || follows_a_check;
     world.recommendations.active = true;
     Ok(())
 }

@@ -10,7 +10,7 @@ use crate::{
         StepResult,
         stage::{
             jobs,
-            names::{claim_template, only, redis, service, workload},
+            names::{claim_template, find_unique, redis, service, workload},
         },
     },
 };
@@ -22,7 +22,7 @@ pub(crate) fn resolve(set: &ManifestSet, kind: &str, name: &str) -> StepResult {
         "Service" if name.contains(':') => service(set, name).map(drop),
         "Service" => {
             let services: Vec<_> = set.of_kind("Service").collect();
-            only(kind, name, &services).map(drop)
+            find_unique(kind, name, &services).map(drop)
         }
         // A file is not an object of the manifests.
         "file" => Ok(()),
@@ -32,7 +32,7 @@ pub(crate) fn resolve(set: &ManifestSet, kind: &str, name: &str) -> StepResult {
         "Redis" => resolve_redis(set, name),
         _ => {
             let objects: Vec<_> = set.objects.iter().collect();
-            only(kind, name, &objects).map(drop)
+            find_unique(kind, name, &objects).map(drop)
         }
     }
 }
@@ -44,7 +44,7 @@ fn resolve_claim(set: &ManifestSet, name: &str) -> StepResult {
     }
 
     let claims: Vec<_> = set.of_kind("PersistentVolumeClaim").collect();
-    only("claim", name, &claims).map(drop)
+    find_unique("claim", name, &claims).map(drop)
 }
 
 /// Accepts the name of a workload that runs Redis.

@@ -12,13 +12,13 @@ use crate::{
     scenario::{
         monitoring::{
             AlertExpectation, AlertInputs, AlertMistake, AlertSimulation, Rule, Sample, Selector,
-            SeriesValue, why_silent, with_worst_case_delays,
+            SeriesValue, explain_silence, with_worst_case_delays,
         },
         steps::{
             Failure, StepResult, World,
             alert_messages::{list_similar_names, list_sorted_names, unstated_metric_reason},
             alert_simulation::{
-                combine_blames, has_fired, has_metric, prometheus_rules, run_promtool,
+                combine_mistakes, has_fired, has_metric, prometheus_rules, run_promtool,
             },
             words,
         },
@@ -34,7 +34,7 @@ const MAX_SIMULATED_TIME: Duration = Duration::from_secs(8 * 86_400);
 #[derive(Default)]
 struct StatedMetrics {
     /// `None` until a step states a metric.
-    course: Option<AlertSimulation>,
+    simulation: Option<AlertSimulation>,
     /// A `Given` step has stated a value while no later change was known. That value is then
     /// missing from the time before the change.
     lacks_baseline: bool,
@@ -61,7 +61,7 @@ async fn state_metric(world: &mut World, series: &str, value: SeriesValue) -> St
     // A `Given` value is a baseline if another step changes a metric. Otherwise the `Given` values
     // themselves are the change, from which the time counts.
     let steps = &world.stage.case.scenario.steps;
-    let is_given = steps.role(world.step) == StepType::Given;
+    let is_given = steps.role(world.step_index) == StepType::Given;
     let scenario_has_change = steps
         .with_roles()
         .any(|(step, role)| role != StepType::Given && Property::StatesMetric.applies_to(step));
@@ -74,7 +74,11 @@ async fn state_metric(world: &mut World, series: &str, value: SeriesValue) -> St
     if is_given && !scenario_has_change {
         stated.lacks_baseline = true;
     }
-    stated.course.get_or_insert_with(AlertSimulation::empty).set_series(sample, value, is_baseline);
+    stated.simulation.get_or_insert_with(AlertSimulation::empty).set_series(
+        sample,
+        value,
+        is_baseline,
+    );
     Ok(())
 }
 
@@ -84,7 +88,7 @@ fn stated_metrics_and_rules(
     world: &World,
     alert_name: Option<&str>,
 ) -> StepResult<(AlertSimulation, Vec<Rule>)> {
-    let Some(simulation) = world.state.get::<StatedMetrics>().course.clone() else {
+    let Some(simulation) = world.state.get::<StatedMetrics>().simulation.clone() else {
         return Err(Failure::broken(
             "no earlier step states a metric; add: When the metric \"NAME\" is 600",
         ));
@@ -181,7 +185,7 @@ fn report_untested_alerts(
 
     let mut untested = Vec::new();
     for inputs in alerts {
-        if let Some(selector) = inputs.missed.first() {
+        if let Some(selector) = inputs.unmatched.first() {
             untested.push((&inputs.alert.name, unstated_metric_reason(selector)));
         }
     }
@@ -289,8 +293,8 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
         return Err(Failure::skipped(format!("{name} {}", unstated_metric_reason(selector))));
     }
     if reads_a_change {
-        let mistakes = why_silent(&rules, &simulation, "the stated values", limit.0);
-        if let Some(failure) = combine_blames(mistakes) {
+        let mistakes = explain_silence(&rules, &simulation, "the stated values", limit.0);
+        if let Some(failure) = combine_mistakes(mistakes) {
             return Err(failure);
         }
     }

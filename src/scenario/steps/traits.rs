@@ -166,7 +166,7 @@ impl DeploymentTraits<'_> {
     /// Whether the Redis container or its pod spec has this field, given as a JSON pointer.
     fn has_container_or_pod_field(&self, field: &str) -> bool {
         let in_container = format!("{}{field}", self.redis.container_pointer());
-        let in_pod = format!("{}/spec{field}", self.redis.template);
+        let in_pod = format!("{}/spec{field}", self.redis.template_pointer);
         self.workload_field(&in_container).is_some() || self.workload_field(&in_pod).is_some()
     }
 

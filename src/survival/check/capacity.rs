@@ -10,7 +10,7 @@ use super::error_or_warning;
 use crate::survival::{
     Capacity, WhenFull,
     capacity::{format_duration, format_size},
-    events::Fills,
+    events::FilledResource,
     observation::EventObservation,
     result::{CapacityLimit, EventVerdict, Fate, Severity, SymptomKind},
     view::HealthView,
@@ -50,7 +50,7 @@ impl EventObservation {
 
     /// Whether Redis ended while its volume was full.
     pub(crate) fn ended_on_full_volume(&self) -> bool {
-        self.filled(Fills::Volume)
+        self.filled(FilledResource::Volume)
             && self.capacity.as_ref().is_some_and(|capacity| capacity.exit.is_some())
     }
 
@@ -85,7 +85,7 @@ impl EventVerdict {
         self.check_memory(observation, capacity);
         self.check_volume(observation, capacity);
         self.check_final_save(observation, capacity);
-        if observation.filled(Fills::DataSet) {
+        if observation.filled(FilledResource::DataSet) {
             self.check_readiness_while_loading(observation, capacity);
             self.check_loading_time(observation, capacity);
         }
@@ -122,7 +122,7 @@ impl EventVerdict {
             return;
         }
 
-        let filled_memory = observation.filled(Fills::Memory);
+        let filled_memory = observation.filled(FilledResource::Memory);
         let is_exit_explained = !capacity.probes.is_empty() || observation.ended_on_full_volume();
         if let Some((reason, code)) = &capacity.exit
             && (filled_memory || !is_exit_explained)
@@ -163,7 +163,7 @@ impl EventVerdict {
             let text = format!(
                 "the claim of {} was full with {} of data in Redis",
                 format_size(claim_bytes),
-                format_size(capacity.full_bytes())
+                format_size(capacity.full_data_set_bytes())
             );
             self.report_limit(CapacityLimit::Claim, Severity::Error, text);
         }
@@ -199,7 +199,7 @@ impl EventVerdict {
             let severity = error_or_warning(is_clearly_too_slow && has_no_replica && is_predicted);
             let text = format!(
                 "saving {} takes {} of CPU time, and the grace period is {}",
-                format_size(capacity.full_bytes()),
+                format_size(capacity.full_data_set_bytes()),
                 format_duration(cpu_ms),
                 format_duration(grace_ms)
             );
@@ -229,7 +229,7 @@ impl EventVerdict {
 
     /// Checks that Redis loads its data before a startup or liveness probe restarts it.
     fn check_loading_time(&mut self, observation: &EventObservation, capacity: &Capacity) {
-        let Some(probe) = capacity.probe_against_loading() else { return };
+        let Some(probe) = capacity.probe_that_may_interrupt_loading() else { return };
         let cpu_ms = capacity.load_cpu_ms.unwrap_or(0);
 
         let kill_message = format!("failed {} probe", probe.kind);
@@ -245,7 +245,7 @@ impl EventVerdict {
             let severity = error_or_warning(was_killed || is_kill_predicted);
             let text = format!(
                 "loading {} takes {} of CPU time, and the {} probe allows {}",
-                format_size(capacity.full_bytes()),
+                format_size(capacity.full_data_set_bytes()),
                 format_duration(cpu_ms),
                 probe.kind,
                 format_duration(probe.allows_ms)

@@ -26,7 +26,7 @@ use super::{
 use std::{collections::BTreeMap, ops::Range};
 
 /// The start of the message for a result that is worthless because the machine stalled.
-pub(crate) const STALLED: &str = "the machine stalled";
+pub(crate) const MACHINE_STALLED: &str = "the machine stalled";
 
 /// Returns the verdict on an observation.
 pub(crate) fn check(observation: &EventObservation) -> EventVerdict {
@@ -292,7 +292,7 @@ impl EventVerdict {
             if fate == Fate::NeverStarts && self.recovered == Some(true) {
                 self.undecided = Some(format!("the data of {} could not be read back", shard.pod));
             }
-            self.worsen_fate(observation.listed_pod(shard), fate);
+            self.worsen_fate(observation.pod_for_fate(shard), fate);
         }
     }
 
@@ -351,7 +351,7 @@ impl EventVerdict {
                 self.symptoms.iter().find(|symptom| stall_may_explain(observation, symptom))
         {
             self.undecided =
-                Some(format!("{STALLED} ({stall}), so this is no verdict: {}", error.text));
+                Some(format!("{MACHINE_STALLED} ({stall}), so this is no verdict: {}", error.text));
             self.stalled = true;
             return;
         }
@@ -490,7 +490,7 @@ impl EventObservation {
 
     /// Returns the pod under which the shard's fate is listed. That is the master, unless the
     /// workload under test has only replicas: then it is one of its pods that a fault hit.
-    fn listed_pod<'o>(&'o self, shard: &'o ShardRecord) -> &'o str {
+    fn pod_for_fate<'o>(&'o self, shard: &'o ShardRecord) -> &'o str {
         let tested_members: Vec<&Member> = self
             .before
             .view
@@ -633,8 +633,8 @@ impl EventObservation {
         let lost = self
             .shards
             .iter()
-            .flat_map(|shard| self.losses(shard))
-            .filter(|loss| loss.fault == fault_index)
+            .flat_map(|shard| self.lost_stretches(shard))
+            .filter(|loss| loss.fault_index == fault_index)
             .map(|loss| loss.writes.count)
             .sum();
         Some(Failover {

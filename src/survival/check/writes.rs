@@ -20,7 +20,7 @@ use crate::survival::{
 use std::{collections::BTreeMap, ops::Range};
 
 /// How far a healthy replica, or the append-only file with `appendfsync everysec`, may be behind.
-const LAG_MS: u64 = 2000;
+const NORMAL_LAG_MS: u64 = 2000;
 /// A Sentinel demotes a second master after four announcements (8 s) and its next `INFO` (10 s).
 const DEMOTION_MS: u64 = 18_000;
 /// The limit of an allowance that accepts any loss.
@@ -31,7 +31,7 @@ const DEFAULT_MAX_LAG_SECONDS: u64 = 10;
 /// Consecutive writes that Redis acknowledged, and that were missing after the event.
 pub(super) struct LostStretch<'o> {
     /// The index of the fault that ended the stretch.
-    pub(super) fault: usize,
+    pub(super) fault_index: usize,
     pub(super) writes: &'o WriteStreak,
 }
 
@@ -67,7 +67,7 @@ impl EventObservation {
     pub(super) fn down_ms(&self, fault_index: usize) -> Option<u64> {
         let outage = self.outage(&self.fault_window(fault_index))?;
         let recovered = self.after.as_ref().is_some_and(|after| after.problems.is_empty());
-        let never_ended = outage.is_open && !recovered;
+        let never_ended = outage.is_ongoing && !recovered;
         let lasted_until_fault_was_undone = self.faults[fault_index].waits;
         if lasted_until_fault_was_undone || never_ended {
             return None;
@@ -76,7 +76,7 @@ impl EventObservation {
     }
 
     /// Returns each stretch of lost writes of a shard, in order.
-    pub(super) fn losses<'o>(&self, shard: &'o ShardRecord) -> Vec<LostStretch<'o>> {
+    pub(super) fn lost_stretches<'o>(&self, shard: &'o ShardRecord) -> Vec<LostStretch<'o>> {
         let mut losses = Vec::new();
         for (index, writes) in shard.writes.iter().enumerate() {
             if writes.outcome != WriteOutcome::Lost {
@@ -87,14 +87,14 @@ impl EventObservation {
             let end_ms = shard.writes.get(index + 1).map_or(writes.until_ms, |next| next.from_ms);
             let fault_index =
                 self.faults.iter().rposition(|fault| fault.at_ms <= end_ms).unwrap_or(0);
-            losses.push(LostStretch { fault: fault_index, writes });
+            losses.push(LostStretch { fault_index, writes });
         }
         losses
     }
 
     /// Returns two measures of lost data: the number of lost writes from before the faults, and
     /// the longest period of later writes, in milliseconds, that a single fault lost.
-    pub(crate) fn loss(&self) -> (usize, u64) {
+    pub(crate) fn lost_count_and_period_ms(&self) -> (usize, u64) {
         let read_backs = self.shards.iter().filter_map(|shard| shard.read_back.as_ref());
         let lost_before_faults = read_backs.map(|read_back| read_back.lost).sum();
         let longest_ms = self.shards.iter().filter_map(|shard| self.longest_loss_ms(shard)).max();
@@ -105,7 +105,7 @@ impl EventObservation {
     /// the shard lost no write during the event.
     fn longest_loss_ms(&self, shard: &ShardRecord) -> Option<u64> {
         let mut period_by_fault: BTreeMap<usize, Range<u64>> = BTreeMap::new();
-        for LostStretch { fault: fault_index, writes } in self.losses(shard) {
+        for LostStretch { fault_index, writes } in self.lost_stretches(shard) {
             let period =
                 period_by_fault.entry(fault_index).or_insert(writes.from_ms..writes.until_ms);
             period.end = writes.until_ms;
@@ -173,7 +173,7 @@ impl EventObservation {
         let had_power_cut =
             self.capacity.as_ref().is_some_and(|capacity| capacity.dropped_bytes.is_some());
         if had_power_cut && acknowledges_before_sync {
-            let limit_ms = if fsync == "no" { UNLIMITED } else { LAG_MS };
+            let limit_ms = if fsync == "no" { UNLIMITED } else { NORMAL_LAG_MS };
             return Some(Allowance::avoidable(&fsync_setting, limit_ms));
         }
 
@@ -182,11 +182,11 @@ impl EventObservation {
             if may_have_overlapped {
                 return Some(self.split_brain_allowance(shard, event));
             }
-            return Some(Allowance::accepted("asynchronous replication", LAG_MS));
+            return Some(Allowance::accepted("asynchronous replication", NORMAL_LAG_MS));
         }
 
         if may_have_overlapped {
-            return Some(Allowance::avoidable("the overlap of two pods", LAG_MS));
+            return Some(Allowance::avoidable("the overlap of two pods", NORMAL_LAG_MS));
         }
         if event.spec().graceful {
             return None;
@@ -194,10 +194,10 @@ impl EventObservation {
         // The new pod may load the data while the old Redis still takes writes. No `appendfsync`
         // prevents that.
         if event.traits().replacement == Some(PodReplacement::Forced) {
-            return Some(Allowance::accepted("a forced deletion", LAG_MS));
+            return Some(Allowance::accepted("a forced deletion", NORMAL_LAG_MS));
         }
         if acknowledges_before_sync {
-            return Some(Allowance::accepted(&fsync_setting, LAG_MS));
+            return Some(Allowance::accepted(&fsync_setting, NORMAL_LAG_MS));
         }
         None
     }
@@ -209,7 +209,7 @@ impl EventObservation {
         if self.topology == RedisTopology::Cluster {
             let timeout_ms =
                 numeric_setting("cluster-node-timeout").unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS);
-            return Allowance::accepted("cluster-node-timeout", 2 * timeout_ms + LAG_MS);
+            return Allowance::accepted("cluster-node-timeout", 2 * timeout_ms + NORMAL_LAG_MS);
         }
 
         let min_replicas = numeric_setting("min-replicas-to-write").unwrap_or(0);
@@ -223,7 +223,7 @@ impl EventObservation {
         // only event that destroys nothing is `master-isolated`.
         let is_isolated = event.spec().destroys == Destroys::Nothing;
         let demotion_ms = if is_isolated { 0 } else { DEMOTION_MS };
-        let limit_ms = max_lag_seconds * 1000 + 2 * LAG_MS + demotion_ms;
+        let limit_ms = max_lag_seconds * 1000 + 2 * NORMAL_LAG_MS + demotion_ms;
         Allowance::accepted("min-replicas-max-lag", limit_ms)
     }
 }
@@ -238,7 +238,7 @@ impl EventVerdict {
             let Some(read_back) = &shard.read_back else { continue };
             totals.acknowledged += count_acknowledged(&shard.writes);
 
-            for loss in observation.losses(shard) {
+            for loss in observation.lost_stretches(shard) {
                 // If writes from before the event are gone too, both losses have the same cause.
                 // That cause is reported with the earlier writes, and not again here.
                 let allowed_by = if read_back.lost == 0 {
@@ -272,7 +272,7 @@ impl EventVerdict {
         loss: &LostStretch<'_>,
     ) -> Option<String> {
         let lost_ms = loss.duration_ms();
-        let may_have_overlapped = observation.may_have_overlapped(event, loss.fault);
+        let may_have_overlapped = observation.may_have_overlapped(event, loss.fault_index);
         let shard = &observation.shards[shard_index];
         let allowances = observation.allowances(shard, event, may_have_overlapped);
         let allowance = allowances.into_iter().find(|allowance| lost_ms <= allowance.limit_ms);

@@ -7,40 +7,42 @@
 //! Some events run only when the user names them, or when the `gate` command finds that a change of
 //! the manifests affects them. The `*_settings` functions return the values that `gate` compares.
 
-use super::{Destroys, EventNeeds, EventSpec, EventTraits, Fills, MasterFault, PodReplacement};
+use super::{
+    Destroys, EventNeeds, EventSpec, EventTraits, FilledResource, MasterFault, PodReplacement,
+};
 use crate::manifest::{ManifestSet, ObjectIndex, Workload, roles::Redis};
 use serde_json::{Value, json};
 
 pub(super) const CONTAINER_KILLED: EventSpec = EventSpec {
     name: "container-killed",
     help: "The container gets SIGKILL and restarts in its pod.",
-    compose: Some("kill, up"),
+    compose_name: Some("kill, up"),
     traits: EventTraits { hits_one_service: true, ..EventTraits::NONE },
     needs: EventNeeds::Any,
     destroys: Destroys::Container,
     graceful: false,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 pub(super) const CONTAINER_TERMINATED: EventSpec = EventSpec {
     name: "container-terminated",
     help: "The container gets SIGTERM and restarts in its pod.",
-    compose: Some("restart, up --force-recreate"),
+    compose_name: Some("restart, up --force-recreate"),
     traits: EventTraits {
-        compose_without_volume: Some("up --force-recreate"),
+        compose_name_without_volume: Some("up --force-recreate"),
         hits_one_service: true,
         ..EventTraits::NONE
     },
     needs: EventNeeds::Any,
     destroys: Destroys::Container,
     graceful: true,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 pub(super) const POD_DELETED: EventSpec = EventSpec {
     name: "pod-deleted",
     help: "The pod is deleted, as by `kubectl delete pod`.",
-    compose: Some("down, up"),
+    compose_name: Some("down, up"),
     traits: EventTraits {
         alias: Some("container-removed"),
         hits_one_service: true,
@@ -49,121 +51,121 @@ pub(super) const POD_DELETED: EventSpec = EventSpec {
     needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: true,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 pub(super) const POD_FORCE_DELETED: EventSpec = EventSpec {
     name: "pod-force-deleted",
     help: "The pod is deleted by `--grace-period=0 --force`.",
-    compose: None,
+    compose_name: None,
     traits: EventTraits { replacement: Some(PodReplacement::Forced), ..EventTraits::NONE },
     needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: false,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 pub(super) const ROLLOUT: EventSpec = EventSpec {
     name: "rollout",
     help: "The workload is restarted, as by `kubectl rollout restart`.",
-    compose: None,
+    compose_name: None,
     traits: EventTraits { replacement: Some(PodReplacement::ByStrategy), ..EventTraits::NONE },
     needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: true,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 pub(super) const NODE_DRAINED: EventSpec = EventSpec {
     name: "node-drained",
     help: "The node is cordoned and its pods are evicted, as for an upgrade.",
-    compose: None,
+    compose_name: None,
     traits: EventTraits { hits_node: true, ..EventTraits::NONE },
     needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: true,
-    disruptive: true,
+    disrupts_nodes: true,
 };
 
 pub(super) const NODE_REBOOTED: EventSpec = EventSpec {
     name: "node-rebooted",
     help: "The node stops without warning and is back before its pods are evicted.",
-    compose: Some("host reboot"),
+    compose_name: Some("host reboot"),
     traits: EventTraits { alias: Some("host-rebooted"), hits_node: true, ..EventTraits::NONE },
     needs: EventNeeds::Any,
     destroys: Destroys::Memory,
     graceful: false,
-    disruptive: true,
+    disrupts_nodes: true,
 };
 
 pub(super) const NODE_LOST: EventSpec = EventSpec {
     name: "node-lost",
     help: "The node stops and does not return; its pods are moved as soon as they no longer \
            tolerate that.",
-    compose: None,
+    compose_name: None,
     traits: EventTraits { hits_node: true, ..EventTraits::NONE },
     needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: false,
-    disruptive: true,
+    disrupts_nodes: true,
 };
 
 pub(super) const FAILOVER: EventSpec = EventSpec {
     name: "failover",
     help: "The master crashes and stays away until a replica takes over, twice; then a master \
            freezes and resumes. A replica may be deleted between the crashes.",
-    compose: Some("failover"),
-    traits: EventTraits { master: Some(MasterFault::Down), ..EventTraits::NONE },
+    compose_name: Some("failover"),
+    traits: EventTraits { master_fault: Some(MasterFault::Down), ..EventTraits::NONE },
     needs: EventNeeds::Replicas,
     destroys: Destroys::Pod,
     graceful: false,
-    disruptive: true,
+    disrupts_nodes: true,
 };
 
 pub(super) const MASTER_ISOLATED: EventSpec = EventSpec {
     name: "master-isolated",
     help: "The master is cut off from its replicas and Sentinels while clients still reach it.",
-    compose: None,
-    traits: EventTraits { master: Some(MasterFault::Isolated), ..EventTraits::NONE },
+    compose_name: None,
+    traits: EventTraits { master_fault: Some(MasterFault::Isolated), ..EventTraits::NONE },
     needs: EventNeeds::Replicas,
     destroys: Destroys::Nothing,
     graceful: false,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 pub(super) const ALL_PODS_DELETED: EventSpec = EventSpec {
     name: "all-pods-deleted",
     help: "All Redis and Sentinel pods are deleted at once and get new addresses.",
-    compose: Some("down, up"),
+    compose_name: Some("down, up"),
     traits: EventTraits::NONE,
     needs: EventNeeds::SeveralPods,
     destroys: Destroys::Pod,
     graceful: true,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 pub(super) const UPGRADE: EventSpec = EventSpec {
     name: "upgrade",
     help: "The old manifests (`--from`) run and get data. The new ones are applied over them, \
            then rolled back.",
-    compose: Some("up with the change"),
+    compose_name: Some("up with the change"),
     traits: EventTraits::NONE,
     needs: EventNeeds::OldManifests,
     destroys: Destroys::Pod,
     graceful: true,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 pub(super) const POWER_CUT: EventSpec = EventSpec {
     name: "power-cut",
     help: "All nodes of Redis lose their power while clients write, and what was not synced is \
            dropped. Runs only when named.",
-    compose: Some("power cut"),
-    traits: EventTraits { decided_by: power_cut_settings, ..EventTraits::NONE },
+    compose_name: Some("power cut"),
+    traits: EventTraits { deciding_settings: power_cut_settings, ..EventTraits::NONE },
     needs: EventNeeds::Request,
     destroys: Destroys::Memory,
     graceful: false,
-    disruptive: true,
+    disrupts_nodes: true,
 };
 
 fn power_cut_settings(_manifests: &ManifestSet, redis: &Redis) -> Value {
@@ -174,16 +176,16 @@ pub(super) const MEMORY_FULL: EventSpec = EventSpec {
     name: "memory-full",
     help: "Redis is filled to `maxmemory` or its memory limit, then saves at up to 1,000 writes \
            per second. Runs only when named.",
-    compose: Some("memory full"),
+    compose_name: Some("memory full"),
     traits: EventTraits {
-        fills: Some(Fills::Memory),
-        decided_by: memory_full_settings,
+        fills: Some(FilledResource::Memory),
+        deciding_settings: memory_full_settings,
         ..EventTraits::NONE
     },
     needs: EventNeeds::Request,
     destroys: Destroys::Container,
     graceful: false,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 fn memory_full_settings(manifests: &ManifestSet, redis: &Redis) -> Value {
@@ -203,16 +205,16 @@ pub(super) const DISK_FULL: EventSpec = EventSpec {
     name: "disk-full",
     help: "The claim gets a full data set and its rewrite; then the volume is full for a while. \
            Runs only when named.",
-    compose: Some("disk full"),
+    compose_name: Some("disk full"),
     traits: EventTraits {
-        fills: Some(Fills::Volume),
-        decided_by: disk_full_settings,
+        fills: Some(FilledResource::Volume),
+        deciding_settings: disk_full_settings,
         ..EventTraits::NONE
     },
     needs: EventNeeds::Request,
     destroys: Destroys::Container,
     graceful: false,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 fn disk_full_settings(manifests: &ManifestSet, redis: &Redis) -> Value {
@@ -231,16 +233,16 @@ pub(super) const RESTART_AT_CAPACITY: EventSpec = EventSpec {
     name: "restart-at-capacity",
     help: "The pod is deleted while Redis has as much data as the manifests allow, or \
            `--data-size`. Runs only when named.",
-    compose: Some("restart at capacity"),
+    compose_name: Some("restart at capacity"),
     traits: EventTraits {
-        fills: Some(Fills::DataSet),
-        decided_by: restart_at_capacity_settings,
+        fills: Some(FilledResource::DataSet),
+        deciding_settings: restart_at_capacity_settings,
         ..EventTraits::NONE
     },
     needs: EventNeeds::Request,
     destroys: Destroys::Pod,
     graceful: true,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
 fn restart_at_capacity_settings(manifests: &ManifestSet, redis: &Redis) -> Value {
@@ -263,16 +265,16 @@ pub(super) const BACKUP_RESTORED: EventSpec = EventSpec {
     name: "backup-restored",
     help: "A snapshot replaces the data files where an init container or a Job puts its backup, \
            and Redis restarts. Runs only if there is one.",
-    compose: Some("backup restored"),
+    compose_name: Some("backup restored"),
     traits: EventTraits::NONE,
     needs: EventNeeds::Restore,
     destroys: Destroys::Container,
     graceful: false,
-    disruptive: false,
+    disrupts_nodes: false,
 };
 
-/// Returns a JSON array with the values of these Redis settings, for [`EventTraits::decided_by`]. A
-/// setting that is not set is `null`.
+/// Returns a JSON array with the values of these Redis settings, for
+/// [`EventTraits::deciding_settings`]. A setting that is not set is `null`.
 fn setting_values(redis: &Redis, names: &[&str]) -> Value {
     let mut values = Vec::new();
     for name in names {

@@ -63,14 +63,14 @@ pub(crate) struct EventSpec {
     help: &'static str,
     /// The name shown to users of Docker Compose, such as `down, up`. `None` if the event does not
     /// run by default for a Compose file.
-    compose: Option<&'static str>,
+    compose_name: Option<&'static str>,
     pub(crate) traits: EventTraits,
     pub(crate) needs: EventNeeds,
     pub(crate) destroys: Destroys,
     /// Whether Redis gets SIGTERM and its grace period.
     pub(crate) graceful: bool,
     /// Whether the event stops or cordons nodes, and so needs exclusive use of the cluster.
-    pub(crate) disruptive: bool,
+    pub(crate) disrupts_nodes: bool,
 }
 
 /// Properties that only a few events have.
@@ -78,34 +78,34 @@ pub(crate) struct EventTraits {
     /// A second name on the command line, for users of Docker Compose.
     alias: Option<&'static str>,
     /// The name shown to users of Docker Compose if the data is in the container, not on a volume.
-    pub(crate) compose_without_volume: Option<&'static str>,
+    pub(crate) compose_name_without_volume: Option<&'static str>,
     /// Whether the event affects only one Compose service. The matching Compose commands act on all
     /// services unless they are given the name of one.
     pub(crate) hits_one_service: bool,
     /// How the event takes the master away, if it is a test of failover.
-    pub(crate) master: Option<MasterFault>,
+    pub(crate) master_fault: Option<MasterFault>,
     /// Set if the event may start a new pod while the old Redis still runs.
     pub(crate) replacement: Option<PodReplacement>,
     /// The resource that the event fills with data, if any.
-    pub(crate) fills: Option<Fills>,
+    pub(crate) fills: Option<FilledResource>,
     /// Whether the event drains or stops a node, so that the cluster must keep its spare nodes.
     pub(crate) hits_node: bool,
     /// Returns the settings that decide the event's result. If a change of the manifests touches
     /// them, the `gate` command runs the event even though it otherwise runs only on request.
-    pub(crate) decided_by: fn(&ManifestSet, &Redis) -> Value,
+    pub(crate) deciding_settings: fn(&ManifestSet, &Redis) -> Value,
 }
 
 impl EventTraits {
     /// The traits of an event that has none of these properties.
     const NONE: Self = Self {
         alias: None,
-        compose_without_volume: None,
+        compose_name_without_volume: None,
         hits_one_service: false,
-        master: None,
+        master_fault: None,
         replacement: None,
         fills: None,
         hits_node: false,
-        decided_by: |_, _| Value::Null,
+        deciding_settings: |_, _| Value::Null,
     };
 }
 
@@ -129,7 +129,7 @@ pub(crate) enum PodReplacement {
 
 /// The resource that an event fills with data, to test Redis at the limit of its capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fills {
+pub(crate) enum FilledResource {
     /// Redis reaches `maxmemory` or the memory limit of its container.
     Memory,
     /// The volume with the data files runs out of space.
@@ -181,7 +181,7 @@ impl Event {
 
     /// Whether the event runs only when the user names it. The result of such an event covers every
     /// write, not only the writes made before the event.
-    pub(crate) fn is_on_request(self) -> bool {
+    pub(crate) fn is_opt_in(self) -> bool {
         self.spec().needs == EventNeeds::Request
     }
 
@@ -213,7 +213,7 @@ impl Event {
 
     /// Whether `--data-size` applies to the event.
     pub(crate) fn uses_data_size(self) -> bool {
-        matches!(self.traits().fills, Some(Fills::Volume | Fills::DataSet))
+        matches!(self.traits().fills, Some(FilledResource::Volume | FilledResource::DataSet))
     }
 
     /// Parses an event's name written with spaces, such as `pod deleted`.
@@ -224,7 +224,7 @@ impl Event {
     /// Returns the Docker Compose commands that do the same to a service, if there are any.
     #[must_use]
     pub fn in_compose(self) -> Option<&'static str> {
-        self.spec().compose
+        self.spec().compose_name
     }
 }
 

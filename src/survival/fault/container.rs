@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Makes the container restart after its next exit, whatever its restart policy. On a cluster this
 /// does nothing, because the kubelet restarts the container anyway.
-pub(crate) async fn order_restart(
+pub(crate) async fn restart_after_next_exit(
     target: &dyn Target,
     container: &ContainerRef,
 ) -> Result<(), TargetError> {

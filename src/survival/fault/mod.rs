@@ -22,7 +22,9 @@ use crate::{
     survival::traffic::TrafficError,
     targets::{Capability, ContainerRef, Kill, Process, Target, TargetError},
 };
-pub(crate) use container::{await_container, order_restart, start_container, stop_container};
+pub(crate) use container::{
+    await_container, restart_after_next_exit, start_container, stop_container,
+};
 pub use links::{Canary, cut_off, reconnect};
 pub(crate) use replacement::{
     Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement,

@@ -11,9 +11,9 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let view_before = run.view();
     let all_servers = &view_before.members;
 
-    run.order_removal(all_servers).await?;
+    run.prepare_compose_down(all_servers).await?;
     run.inject_fault(RedisFaultKind::Delete, all_servers).await?;
 
     // `docker compose up` also reruns the services that set up a Redis Cluster.
-    Box::pin(run.form_again_after_down(&view_before)).await
+    Box::pin(run.form_cluster_after_compose_down(&view_before)).await
 }

@@ -33,7 +33,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let persistence = run.observation.borrow().shards[0].persistence.clone();
     let writes_files = persistence.append_only || persistence.snapshots;
     if persistence.volume.is_none() || !writes_files {
-        run.skip("Redis writes nothing to a volume".into());
+        run.skip_event("Redis writes nothing to a volume".into());
         return Ok(());
     }
 
@@ -50,7 +50,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     }
 
     let when_full = disk.keep_full().await?;
-    run.measure(|capacity| capacity.when_full = Some(when_full));
+    run.update_capacity(|capacity| capacity.when_full = Some(when_full));
 
     disk.give_space_back().await
 }
@@ -85,12 +85,12 @@ impl MasterDisk<'_> {
             Ok(Poll::Pending(peak_bytes.get().to_string(), Duration::ZERO))
         });
         let fits = tokio::select! {
-            fits = self.holds_data_set(sample_bytes) => fits?,
+            fits = self.data_set_fits(sample_bytes) => fits?,
             // `drop` discards the progress reports of the polling.
             failure = wait::watched(drop, usage_polling) => return failure,
         };
 
-        self.run.measure(|capacity| {
+        self.run.update_capacity(|capacity| {
             capacity.claim_bytes = Some(claim_bytes);
             capacity.peak_disk_bytes = fits.then(|| capacity.at_full_size(peak_bytes.get()));
         });
@@ -99,7 +99,7 @@ impl MasterDisk<'_> {
 
     /// Fills Redis with `bytes` of data and makes it save. Returns whether the volume has room for
     /// the data, and for each file that replaces an older one.
-    async fn holds_data_set(&self, bytes: u64) -> Result<bool> {
+    async fn data_set_fits(&self, bytes: u64) -> Result<bool> {
         match self.run.fill(&self.master, bytes).await? {
             FillOutcome::Done | FillOutcome::Evicting => {}
             FillOutcome::Refused(reply) if !reply.starts_with("MISCONF") => {
@@ -107,7 +107,7 @@ impl MasterDisk<'_> {
             }
             // Redis has exited, or refuses writes because it cannot write its files.
             outcome => {
-                self.run.measure(|capacity| capacity.reply = outcome.reply());
+                self.run.update_capacity(|capacity| capacity.reply = outcome.reply());
                 return Ok(false);
             }
         }
@@ -140,7 +140,9 @@ impl MasterDisk<'_> {
 
         let awaited = "Redis to notice that its volume is full";
         let reaction = run
-            .while_it_runs(&self.master, awaited, async |current, _| self.poll_reaction(current))
+            .poll_process_until(&self.master, awaited, async |current, _| {
+                self.poll_reaction(current)
+            })
             .await?;
         let (when_full, reply) = match reaction {
             Some(FullDiskReaction::Refuses(reply)) => (WhenFull::Refuses, Some(reply)),
@@ -151,7 +153,7 @@ impl MasterDisk<'_> {
 
         // The volume stays full while the probes run, so each of their results counts.
         let probes = run.try_probes(&self.master, async || Ok(true)).await?;
-        let fails_liveness = run.measure(|capacity| {
+        let fails_liveness = run.update_capacity(|capacity| {
             capacity.reply = reply;
             capacity.probes = probes;
             capacity.probe("liveness").is_some_and(|probe| probe.passes == Some(false))
@@ -159,7 +161,7 @@ impl MasterDisk<'_> {
         if fails_liveness {
             // The poll never has a result, so this returns when the process ends.
             let awaited = "the liveness probe to restart Redis";
-            run.while_it_runs(&self.master, awaited, async |_, _| Ok(None::<()>)).await?;
+            run.poll_process_until(&self.master, awaited, async |_, _| Ok(None::<()>)).await?;
         }
         Ok(when_full)
     }

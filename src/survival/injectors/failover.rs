@@ -12,7 +12,7 @@ use crate::survival::{
 };
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    if crash_twice(run).await? && run.recover(NO_STEADY_PERIOD_MS).await? {
+    if crash_twice(run).await? && run.await_healthy_again(NO_STEADY_PERIOD_MS).await? {
         freeze_master(run).await?;
     }
     Ok(())
@@ -21,7 +21,8 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 /// Crashes the master, and then its successor. The second crash reveals damage from the first one,
 /// such as dead Sentinels that still count. Returns whether both crashes led to a failover.
 pub(super) async fn crash_twice(run: &SurvivalRun) -> Result<bool> {
-    let has_recovered = crash_master(run).await? && run.recover(NO_STEADY_PERIOD_MS).await?;
+    let has_recovered =
+        crash_master(run).await? && run.await_healthy_again(NO_STEADY_PERIOD_MS).await?;
     if has_recovered && replace_replica(run).await? {
         return crash_master(run).await;
     }
@@ -50,7 +51,7 @@ async fn crash_master(run: &SurvivalRun) -> Result<bool> {
     if is_promoted {
         run.await_clients().await?;
     } else if !has_recorded_election(run) {
-        run.skip(format!(
+        run.skip_event(format!(
             "{} restarted before its timeout, and this target cannot keep it away",
             master.pod
         ));
@@ -75,7 +76,7 @@ async fn replace_replica(run: &SurvivalRun) -> Result<bool> {
     let view_before_event = run.observation.borrow().before.view.clone();
     let view = run.view();
     let Some((replica, _)) =
-        view.replicas().find(|(member, _)| has_process(&view_before_event, member))
+        view.replicas().find(|(member, _)| had_same_process(&view_before_event, member))
     else {
         return Ok(true);
     };
@@ -89,17 +90,17 @@ async fn replace_replica(run: &SurvivalRun) -> Result<bool> {
 
     let victims = run.members_in_pods_of(std::slice::from_ref(replica));
     run.inject_fault(RedisFaultKind::Delete, &victims).await?;
-    run.recover(NO_STEADY_PERIOD_MS).await
+    run.await_healthy_again(NO_STEADY_PERIOD_MS).await
 }
 
 /// Whether a process that started after `earlier_view` was a master in any recorded view.
 fn has_new_process_been_master(run: &SurvivalRun, earlier_view: &HealthView) -> bool {
     let observation = run.observation.borrow();
     let mut masters = observation.views.iter().flat_map(HealthView::masters);
-    masters.any(|(master, _)| !has_process(earlier_view, master))
+    masters.any(|(master, _)| !had_same_process(earlier_view, master))
 }
 
 /// Whether the member's current process already ran in this view.
-fn has_process(view: &HealthView, member: &Member) -> bool {
+fn had_same_process(view: &HealthView, member: &Member) -> bool {
     view.members.iter().any(|other| other.run_id == member.run_id)
 }

@@ -22,7 +22,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
     let view_before = run.view();
     let Some((_peer, links)) = run.links_to_peers(&master) else {
-        run.skip(format!("all servers run in the pod {}", master.pod));
+        run.skip_event(format!("all servers run in the pod {}", master.pod));
         return Ok(());
     };
 
@@ -34,7 +34,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
     // With plain replication, only an operator could replace the master. The operator still
     // reaches the master and has no reason to replace it, so no election is awaited.
-    let detects_failed_master = run.timeouts.detection > 0;
+    let detects_failed_master = run.timeouts.failure_detection_ms > 0;
     if detects_failed_master && view_before.topology() != RedisTopology::Replicated {
         run.await_election(&master).await?;
     }
@@ -43,13 +43,14 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
 /// Waits until a peer reports that it has lost the master. `view_before` was taken before the cut.
 async fn await_isolation(run: &SurvivalRun, master: &Member, view_before: &HealthView) -> Result {
-    let deadline_ms =
-        run.deployment.now_ms() + run.timeouts.election(view_before) + run.timeouts.replication;
+    let deadline_ms = run.deployment.now_ms()
+        + run.timeouts.takeover_ms(view_before)
+        + run.timeouts.repl_timeout_ms;
     run.watch(async |view| {
         if is_isolation_noticed(view, master, view_before) {
             Ok(Poll::Ready(()))
         } else if view.at_ms < deadline_ms {
-            Ok(run.awaiting(format!("the peers of {} to lose it", master.pod), deadline_ms))
+            Ok(run.keep_waiting(format!("the peers of {} to lose it", master.pod), deadline_ms))
         } else {
             Err(SurvivalError::Undecided(format!(
                 "nothing shows that {} is cut off: {view}",

@@ -24,7 +24,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let lowest_limit =
         [limits.maxmemory_bytes, limits.memory_limit_bytes].into_iter().flatten().min();
     let Some(full_bytes) = lowest_limit else {
-        run.skip(
+        run.skip_event(
             "it has neither maxmemory nor a memory limit, so it grows until its node is out of \
              memory"
                 .into(),
@@ -38,7 +38,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     // If the data budget allows only a sample, Redis must be full at the size of the sample.
     let limit_bytes = run.reserve_data_budget(full_bytes, COST_PER_BYTE).await?;
     if limit_bytes < full_bytes {
-        run.configure(&master, "maxmemory", limit_bytes).await?;
+        run.set_config(&master, "maxmemory", limit_bytes).await?;
     }
 
     run.begin_fault(std::slice::from_ref(&master), "is full");
@@ -76,7 +76,7 @@ async fn fill_to_limit(run: &SurvivalRun, master: &Member, limit_bytes: u64) -> 
         }
     };
 
-    run.measure(|capacity| {
+    run.update_capacity(|capacity| {
         capacity.when_full = Some(when_full);
         capacity.reply = outcome.reply();
     });
@@ -107,6 +107,6 @@ async fn save_under_load(run: &SurvivalRun, master: &Member) -> Result {
     let overwrites_keys = true;
     let saved = run.save(master, kind, overwrites_keys).await?;
     let has_failed = saved.is_some_and(|saved| !saved.succeeded);
-    run.measure(|capacity| capacity.save_failed = has_failed);
+    run.update_capacity(|capacity| capacity.save_failed = has_failed);
     Ok(())
 }

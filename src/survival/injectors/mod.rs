@@ -28,7 +28,7 @@ use super::{Event, run::FaultInjector};
 const NO_STEADY_PERIOD_MS: u64 = 0;
 
 /// Returns the function that injects all faults of the event.
-pub(crate) fn all_faults(event: Event) -> FaultInjector {
+pub(crate) fn injector_for(event: Event) -> FaultInjector {
     match event {
         Event::ContainerKilled => |run| Box::pin(container_killed::inject(run)),
         Event::ContainerTerminated => |run| Box::pin(container_terminated::inject(run)),

@@ -11,12 +11,14 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
     match run.inject_fault(RedisFaultKind::DrainNode, &run.victims()).await {
         Ok(()) if is_daemon_set => {
-            run.skip("a drain leaves the pods of a DaemonSet running".into());
+            run.skip_event("a drain leaves the pods of a DaemonSet running".into());
         }
         Ok(()) => run.await_rescheduling().await?,
         Err(SurvivalError::Fault(error)) => match *error {
             // A pod cannot be evicted, for example because a disruption budget protects it.
-            FaultError::Kept(reason) => run.skip(format!("its node cannot be drained: {reason}")),
+            FaultError::Kept(reason) => {
+                run.skip_event(format!("its node cannot be drained: {reason}"))
+            }
             other => return Err(other.into()),
         },
         Err(error) => return Err(error),

@@ -13,8 +13,13 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let node = &victims[0].node;
     let namespace = &run.plan.redis.server.id.workload.namespace;
     let eviction_margin = run.plan.start_timeout;
-    run.during(fault::remove_pods_of_lost_node(run.target(), node, namespace, eviction_margin))
-        .await?;
+    run.poll_during(fault::remove_pods_of_lost_node(
+        run.target(),
+        node,
+        namespace,
+        eviction_margin,
+    ))
+    .await?;
 
     run.await_rescheduling().await?;
     // Healing starts the node again.

@@ -28,7 +28,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
     let has_successor = master.node == node
         && view_before.replicas_of(&master).any(|(replica, _)| replica.node != node);
-    let is_detected_during_reboot = run.timeouts.detection <= REBOOT_MS;
+    let is_detected_during_reboot = run.timeouts.failure_detection_ms <= REBOOT_MS;
     if has_successor && run.can_fail_over() && is_detected_during_reboot {
         run.await_election(&master).await?;
         // `waits` marks an outage that lasts until someone undoes the fault. A rebooted node

@@ -81,7 +81,7 @@ async fn let_clients_write(run: &SurvivalRun) -> Result {
     let deadline_ms = run.deployment.now_ms() + WRITING_MS;
     run.watch(async |view| {
         if view.at_ms < deadline_ms {
-            return Ok(run.awaiting("clients to write", deadline_ms));
+            return Ok(run.keep_waiting("clients to write", deadline_ms));
         }
         Ok(Poll::Ready(()))
     })
@@ -99,7 +99,7 @@ async fn block_syncs(
     master_disks: Vec<Receiver<Disk>>,
 ) -> Result<bool> {
     for disk in disks {
-        disk.borrow().hold.notify_one();
+        disk.borrow().block_syncs.notify_one();
     }
 
     let expects_writes =
@@ -107,13 +107,13 @@ async fn block_syncs(
     let write_progress = if expects_writes { run.write_progress() } else { None };
     let progress_at_block = write_progress.as_ref().map(|write_progress| *write_progress.borrow());
 
-    run.during(await_next_sync(master_disks)).await?;
+    run.poll_during(await_next_sync(master_disks)).await?;
 
     if !disks.is_empty()
         && let Some(write_progress) = write_progress
         && let Some(progress_at_block) = progress_at_block
     {
-        let has_written = writes_again(write_progress, &progress_at_block).await;
+        let has_written = await_next_write(write_progress, &progress_at_block).await;
         return Ok(!has_written);
     }
     Ok(false)
@@ -140,11 +140,11 @@ async fn await_next_sync(mut disks: Vec<Receiver<Disk>>) -> Result {
 
 /// Waits until a thread is blocked in a sync of this disk, or until the watch has ended.
 async fn await_blocked_sync(disk: &mut Receiver<Disk>) {
-    _ = disk.wait_for(|disk| disk.is_held).await;
+    _ = disk.wait_for(|disk| disk.is_sync_blocked).await;
 }
 
 /// Waits briefly for Redis to acknowledge more writes than `before` counts. Returns whether it did.
-async fn writes_again(mut write_progress: Receiver<Progress>, before: &Progress) -> bool {
+async fn await_next_write(mut write_progress: Receiver<Progress>, before: &Progress) -> bool {
     let next_write =
         write_progress.wait_for(|progress| progress.acknowledged > before.acknowledged);
     let result = wait::at_most(NEXT_WRITE_TIMEOUT, "a write after the last sync", next_write).await;
@@ -185,7 +185,7 @@ async fn record_dropped_data(run: &SurvivalRun, disks: &mut [Receiver<Disk>]) ->
         slowest_sync = slowest_sync.max(state.slowest_sync);
     }
 
-    run.measure(|capacity| {
+    run.update_capacity(|capacity| {
         capacity.dropped_bytes = Some(dropped_bytes);
         capacity.slowest_sync_ms = slowest_sync.as_millis().try_into().ok();
     });

@@ -32,13 +32,15 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let persistence = run.observation.borrow().shards[0].persistence.clone();
     let writes_files = persistence.append_only || persistence.snapshots;
     if !writes_files && run.view().replicas().next().is_none() {
-        run.skip("Redis writes nothing to disk, so a restart has nothing to save or load".into());
+        run.skip_event(
+            "Redis writes nothing to disk, so a restart has nothing to save or load".into(),
+        );
         return Ok(());
     }
 
     let limits = run.read_limits().await?;
     let Some(full_bytes) = run.data_size(&limits) else {
-        run.skip(
+        run.skip_event(
             "it has neither maxmemory nor a memory limit: name the size of your data with \
              --data-size"
                 .into(),
@@ -84,7 +86,7 @@ async fn time_snapshot(run: &SurvivalRun, master: &Member, full_bytes: u64) -> R
     let grace_period = fault::grace_period(&run.deployment.pod(master).json);
     let grace_ms = (grace_period.as_secs() * 1000).max(MIN_GRACE_MS);
 
-    run.measure(|capacity| {
+    run.update_capacity(|capacity| {
         capacity.save_cpu_ms = cpu_ms.map(|ms| scale(ms, full_bytes, capacity.data_bytes));
         capacity.grace_ms = Some(grace_ms);
     });
@@ -136,15 +138,15 @@ impl LoadingWatch<'_> {
 
         let Some(replacement) = view.members.iter().find(|member| self.is_replacement(member))
         else {
-            let deadline_ms = self.progress.advanced_ms + run.timeouts.slack / 2;
+            let deadline_ms = self.progress.last_milestone_ms + run.timeouts.margin_ms / 2;
             if view.at_ms < deadline_ms {
                 let awaited = format!("a pod to replace {}", self.deleted.pod);
-                return Ok(run.awaiting(awaited, deadline_ms));
+                return Ok(run.keep_waiting(awaited, deadline_ms));
             }
             return Ok(Poll::Ready(()));
         };
         if replacement.restarts > 0 && replacement.last_exit.is_some() {
-            run.measure(|capacity| capacity.exit.clone_from(&replacement.last_exit));
+            run.update_capacity(|capacity| capacity.exit.clone_from(&replacement.last_exit));
             return Ok(Poll::Ready(()));
         }
 
@@ -162,7 +164,7 @@ impl LoadingWatch<'_> {
         // Polling slows down while this message stays the same. The number of keys makes the
         // message change, and so keeps the polls frequent.
         let awaited = format!("{} to load: {} keys", replacement.pod, self.loaded_keys);
-        Ok(run.awaiting(awaited, deadline_ms))
+        Ok(run.keep_waiting(awaited, deadline_ms))
     }
 
     fn is_replacement(&self, member: &Member) -> bool {
@@ -186,7 +188,8 @@ impl LoadingWatch<'_> {
         // The empty suffix selects the CPU time of Redis itself, without its child processes.
         let cpu_ms_so_far = info.cpu_ms("");
         let cpu_ms = scale(cpu_ms_so_far, self.total_keys.max(keys), keys);
-        self.run.measure(|capacity| capacity.load_cpu_ms = Some(capacity.at_full_size(cpu_ms)));
+        self.run
+            .update_capacity(|capacity| capacity.load_cpu_ms = Some(capacity.at_full_size(cpu_ms)));
         Ok(())
     }
 }
@@ -194,9 +197,9 @@ impl LoadingWatch<'_> {
 /// Runs the member's probes and records their results, unless some are recorded already. A result
 /// counts only if Redis is still loading afterwards.
 async fn record_probes(run: &SurvivalRun, member: &Member) -> Result {
-    if run.measure(|capacity| capacity.probes.is_empty()) {
+    if run.update_capacity(|capacity| capacity.probes.is_empty()) {
         let probes = run.try_probes(member, async || is_still_loading(run, member).await).await?;
-        run.measure(|capacity| capacity.probes = probes);
+        run.update_capacity(|capacity| capacity.probes = probes);
     }
     Ok(())
 }

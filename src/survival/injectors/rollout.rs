@@ -16,7 +16,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let redis = &run.deployment.servers[0];
     let workload = &redis.role.id.workload;
     if !has_rollout(workload) {
-        run.skip(format!("a {} has no rollout", workload.kind));
+        run.skip_event(format!("a {} has no rollout", workload.kind));
         return Ok(());
     }
 
@@ -26,7 +26,8 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let has_finished = restart(run, &BTreeSet::from([workload]), &old_members, &is_redis).await?;
 
     let sentinels = sentinel_workloads(run);
-    if has_finished && !sentinels.is_empty() && run.recover(NO_STEADY_PERIOD_MS).await? {
+    if has_finished && !sentinels.is_empty() && run.await_healthy_again(NO_STEADY_PERIOD_MS).await?
+    {
         restart_sentinels(run, &sentinels).await?;
     }
     Ok(())
@@ -103,7 +104,7 @@ async fn restart(
         return Ok(true);
     };
     if stuck_rollout.all_old_pods_serve && stuck_rollout.lacks_node {
-        run.skip("no node can take the new pod, and the old pods keep serving".into());
+        run.skip_event("no node can take the new pod, and the old pods keep serving".into());
     } else if stuck_rollout.all_old_pods_serve {
         run.observation.borrow_mut().old_pods_serve = true;
     }
@@ -116,7 +117,7 @@ async fn restart(
 async fn delete_one_by_one(run: &SurvivalRun, members: &[Member]) -> Result<bool> {
     for member in members.iter().rev() {
         run.delete(std::slice::from_ref(member), Deletion::InOrder).await?;
-        if !run.recover(NO_STEADY_PERIOD_MS).await? {
+        if !run.await_healthy_again(NO_STEADY_PERIOD_MS).await? {
             return Ok(false);
         }
     }

@@ -3,10 +3,10 @@
 use crate::survival::{Result, SurvivalError, run::SurvivalRun};
 
 pub(super) async fn inject(run: &SurvivalRun) -> Result {
-    let new_plan = run.next.take().ok_or_else(|| {
+    let new_plan = run.next_plan.take().ok_or_else(|| {
         SurvivalError::Undecided("this step needs: Given Redis runs with only what it needs".into())
     })?;
-    run.add_samples().await?;
+    run.add_sample_keys().await?;
 
     let redis_members: Vec<_> =
         run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();

@@ -83,12 +83,12 @@ pub(super) async fn listening_port(
     is_sentinel: bool,
 ) -> Option<u16> {
     let titles = script_output(target, container, PRINT_TITLES, &[]).await;
-    titles.lines().find_map(|title| port_in(title, is_sentinel))
+    titles.lines().find_map(|title| port_in_process_title(title, is_sentinel))
 }
 
 /// Returns the port in a process title such as `redis-server *:6379 [cluster]`. Returns `None` if
 /// the process is not the wanted kind of server, or if its port is 0.
-fn port_in(title: &str, is_sentinel: bool) -> Option<u16> {
+fn port_in_process_title(title: &str, is_sentinel: bool) -> Option<u16> {
     let (program, rest) = title.split_once(' ')?;
     let is_server = program.ends_with("-server") || program.ends_with("-sentinel");
     if !is_server || rest.contains("[sentinel]") != is_sentinel {
@@ -117,6 +117,6 @@ mod tests {
         #[case] is_sentinel: bool,
         #[case] port: Option<u16>,
     ) {
-        assert_eq!(port_in(title, is_sentinel), port);
+        assert_eq!(port_in_process_title(title, is_sentinel), port);
     }
 }

@@ -6,7 +6,7 @@
 use crate::{
     base::{
         products,
-        redact::names::{SecretKind, holds},
+        redact::names::{SecretKind, names_secret_of_kind},
     },
     manifest::roles::Config,
     survival::traffic::{Endpoint, Secret},
@@ -40,8 +40,8 @@ struct PasswordCandidate {
 #[derive(Clone, Default)]
 pub(super) struct Credentials {
     /// The logins whose user and password were found together, such as in one URL or ACL line.
-    pairs: Vec<Credential>,
-    candidates: Vec<PasswordCandidate>,
+    complete_logins: Vec<Credential>,
+    password_candidates: Vec<PasswordCandidate>,
     /// Users named in ACL rules, or in a login without a password.
     acl_users: Vec<String>,
     /// The values of variables and Secret keys whose name suggests a user.
@@ -56,10 +56,13 @@ impl Credentials {
     pub(super) fn add_login(&mut self, user: Option<&str>, password: Option<&str>) {
         match (user, password) {
             (user, Some(password)) => {
-                self.pairs.push(credential(user.unwrap_or(DEFAULT_USER), &password.into()));
+                self.complete_logins
+                    .push(credential(user.unwrap_or(DEFAULT_USER), &password.into()));
             }
             (Some(user), None) => self.acl_users.push(user.to_owned()),
-            (None, None) => self.pairs.push(Credential { username: None, password: None }),
+            (None, None) => {
+                self.complete_logins.push(Credential { username: None, password: None })
+            }
         }
     }
 
@@ -119,12 +122,13 @@ impl Credentials {
         if upper_name.ends_with("USER") || upper_name.ends_with("USERNAME") {
             self.other_users.push(trimmed.to_owned());
         }
-        if is_secret || holds(name, &[SecretKind::Password, SecretKind::Auth]) {
+        if is_secret || names_secret_of_kind(name, &[SecretKind::Password, SecretKind::Auth]) {
             // Whether a final newline is part of the password depends on how the start script reads
             // it, so both forms are tried.
             for password in [trimmed, value] {
                 let name = name.to_owned();
-                self.candidates.push(PasswordCandidate { name, password: password.into() });
+                self.password_candidates
+                    .push(PasswordCandidate { name, password: password.into() });
             }
         }
     }
@@ -134,11 +138,12 @@ impl Credentials {
         let named_users = self.acl_users.iter().chain(&self.other_users).map(String::as_str);
         let users = distinct(iter::once(DEFAULT_USER).chain(named_users), MAX_LOGINS);
 
-        let written_together = self.pairs.iter().cloned();
+        let written_together = self.complete_logins.iter().cloned();
         let matched_by_name = self.acl_users.iter().flat_map(|user| self.logins_named_after(user));
         let all_combinations =
-            self.candidates.iter().flat_map(|candidate| candidate.with_each_user(&users));
-        let with_name_as_user = self.candidates.iter().map(PasswordCandidate::with_name_as_user);
+            self.password_candidates.iter().flat_map(|candidate| candidate.with_each_user(&users));
+        let with_name_as_user =
+            self.password_candidates.iter().map(PasswordCandidate::with_name_as_user);
 
         let logins = written_together
             .chain(matched_by_name)
@@ -150,7 +155,7 @@ impl Credentials {
     /// Pairs the user with each password whose variable or Secret key contains the user's name.
     fn logins_named_after(&self, user: &str) -> impl Iterator<Item = Credential> {
         let lower_user = user.to_lowercase();
-        self.candidates
+        self.password_candidates
             .iter()
             .filter(move |candidate| candidate.name.to_lowercase().contains(&lower_user))
             .map(move |candidate| credential(user, &candidate.password))

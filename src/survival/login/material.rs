@@ -25,9 +25,9 @@ use std::{collections::BTreeMap, env, fs, path::Path};
 
 const MAX_CLIENT_CERTIFICATES: usize = 12;
 /// The line that starts a certificate in a PEM file.
-const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
+const CERTIFICATE_HEADER: &str = "-----BEGIN CERTIFICATE-----";
 /// The end of the line that starts a private key of any kind in a PEM file.
-const PRIVATE_KEY: &str = "PRIVATE KEY-----";
+const PRIVATE_KEY_MARKER: &str = "PRIVATE KEY-----";
 /// The Redis settings that name an ACL or TLS file.
 const FILE_SETTINGS: [&str; 7] = [
     "aclfile",
@@ -145,7 +145,7 @@ impl LoginMaterial {
     }
 
     /// Adds the container's files and the namespace's Secrets and ConfigMaps.
-    pub(super) async fn add_live(
+    pub(super) async fn add_from_running_deployment(
         &mut self,
         target: &dyn Target,
         container: &ContainerRef,
@@ -216,19 +216,20 @@ impl LoginMaterial {
     /// Also pairs each certificate with each key from the same source, as a possible client
     /// certificate.
     fn add_certificates(&mut self, object_entries: &[FileContents], pod_files: &FileContents) {
-        let pod_generates_key = pod_files
-            .values()
-            .any(|text| text.contains(PRIVATE_KEY) && !is_stored(text, object_entries));
+        let pod_generates_key = pod_files.values().any(|text| {
+            text.contains(PRIVATE_KEY_MARKER) && !is_in_secret_or_config_map(text, object_entries)
+        });
         self.is_unverifiable = self.trusted_certificates.is_empty() && pod_generates_key;
 
         let mut ranked_pairs = Vec::new();
         for source in object_entries.iter().chain([pod_files]) {
             for (certificate_name, chain) in
-                source.iter().filter(|(_, text)| text.contains(CERTIFICATE))
+                source.iter().filter(|(_, text)| text.contains(CERTIFICATE_HEADER))
             {
                 self.trusted_certificates.extend(certificates_in(chain));
 
-                for (key_name, key) in source.iter().filter(|(_, text)| text.contains(PRIVATE_KEY))
+                for (key_name, key) in
+                    source.iter().filter(|(_, text)| text.contains(PRIVATE_KEY_MARKER))
                 {
                     let pair = ClientCertificate {
                         chain: chain.as_str().into(),
@@ -304,16 +305,16 @@ fn stem(mut name: &str) -> &str {
 /// because trusted certificates are not treated as secret.
 fn certificates_in(pem: &str) -> Vec<String> {
     let mut certificates = Vec::new();
-    for section in pem.split(CERTIFICATE).skip(1) {
+    for section in pem.split(CERTIFICATE_HEADER).skip(1) {
         if let Some((body, _)) = section.split_once("-----") {
-            certificates.push(format!("{CERTIFICATE}{body}-----END CERTIFICATE-----"));
+            certificates.push(format!("{CERTIFICATE_HEADER}{body}-----END CERTIFICATE-----"));
         }
     }
     certificates
 }
 
 /// Whether a Secret or ConfigMap has an entry with this text.
-fn is_stored(text: &str, object_entries: &[FileContents]) -> bool {
+fn is_in_secret_or_config_map(text: &str, object_entries: &[FileContents]) -> bool {
     object_entries.iter().flatten().any(|(_, entry)| entry.trim() == text.trim())
 }
 

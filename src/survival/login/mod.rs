@@ -62,7 +62,7 @@ pub(crate) struct ServerAccess {
     material: Result<LoginMaterial, String>,
     /// The first login that worked at any pod.
     granted: OnceCell<GrantedLogin>,
-    earlier: RefCell<Option<EarlierLogin>>,
+    earlier_login: RefCell<Option<EarlierLogin>>,
     /// By pod name, the time since which the pod has refused every attempt.
     refusing_since: RefCell<BTreeMap<String, Instant>>,
 }
@@ -71,7 +71,7 @@ pub(crate) struct ServerAccess {
 struct EarlierLogin {
     granted: GrantedLogin,
     /// The UIDs of the pods that still accept this login, each with its restart count at the time.
-    pods: BTreeMap<String, i32>,
+    accepting_pods: BTreeMap<String, i32>,
 }
 
 /// The port on which a server accepts clients.
@@ -132,7 +132,7 @@ impl ServerAccess {
             redactor: redactor.clone(),
             material: client_result.map(|()| material),
             granted: OnceCell::new(),
-            earlier: RefCell::default(),
+            earlier_login: RefCell::default(),
             refusing_since: RefCell::default(),
         }
     }
@@ -141,10 +141,11 @@ impl ServerAccess {
     pub(crate) fn inherit_login(&self, previous: &Self) {
         let last_granted = match previous.granted.get() {
             Some(granted) => Some(granted.clone()),
-            None => previous.earlier.take().map(|earlier| earlier.granted),
+            None => previous.earlier_login.take().map(|earlier| earlier.granted),
         };
-        let earlier = last_granted.map(|granted| EarlierLogin { granted, pods: BTreeMap::new() });
-        self.earlier.replace(earlier);
+        let earlier =
+            last_granted.map(|granted| EarlierLogin { granted, accepting_pods: BTreeMap::new() });
+        self.earlier_login.replace(earlier);
     }
 
     /// Returns the login that worked for the pod with this UID, or else the login of the previous
@@ -155,8 +156,8 @@ impl ServerAccess {
 
     /// Returns the earlier login if this pod has accepted it, or else the current login.
     fn confirmed_endpoint(&self, uid: &str) -> Option<Endpoint> {
-        if let Some(earlier) = self.earlier.borrow().as_ref()
-            && earlier.pods.contains_key(uid)
+        if let Some(earlier) = self.earlier_login.borrow().as_ref()
+            && earlier.accepting_pods.contains_key(uid)
         {
             return Some(earlier.granted.endpoint.clone());
         }
@@ -164,7 +165,7 @@ impl ServerAccess {
     }
 
     fn earlier_endpoint(&self) -> Option<Endpoint> {
-        self.earlier.borrow().as_ref().map(|earlier| earlier.granted.endpoint.clone())
+        self.earlier_login.borrow().as_ref().map(|earlier| earlier.granted.endpoint.clone())
     }
 
     /// Returns the prefix that keys must have. It is empty unless an ACL key pattern restricts the
@@ -173,7 +174,7 @@ impl ServerAccess {
         if let Some(granted) = self.granted.get() {
             return granted.prefix.clone();
         }
-        let earlier = self.earlier.borrow();
+        let earlier = self.earlier_login.borrow();
         earlier.as_ref().map(|earlier| earlier.granted.prefix.clone()).unwrap_or_default()
     }
 
@@ -206,10 +207,10 @@ impl ServerAccess {
     /// Forgets that the pod accepts the earlier login if its container has restarted since. A
     /// container that restarts reads its password again.
     fn forget_if_restarted(&self, uid: &str, restarts: i32) {
-        if let Some(earlier) = self.earlier.borrow_mut().as_mut()
-            && earlier.pods.get(uid) != Some(&restarts)
+        if let Some(earlier) = self.earlier_login.borrow_mut().as_mut()
+            && earlier.accepting_pods.get(uid) != Some(&restarts)
         {
-            earlier.pods.remove(uid);
+            earlier.accepting_pods.remove(uid);
         }
     }
 
@@ -230,8 +231,8 @@ impl ServerAccess {
             return Ok(None);
         }
 
-        if let Some(earlier) = self.earlier.borrow_mut().as_mut() {
-            earlier.pods.insert(uid.to_owned(), restarts);
+        if let Some(earlier) = self.earlier_login.borrow_mut().as_mut() {
+            earlier.accepting_pods.insert(uid.to_owned(), restarts);
         }
         Ok(Some(endpoint))
     }
@@ -335,7 +336,7 @@ impl ServerAccess {
             && accepts_transport(client, &material.plain_endpoint(host, port.number)).await?;
 
         material
-            .add_live(target, container, &self.server.config, &self.redactor)
+            .add_from_running_deployment(target, container, &self.server.config, &self.redactor)
             .await
             .map_err(TrafficError::from)?;
 
@@ -396,7 +397,9 @@ impl ServerAccess {
         for Credential { username, password } in logins {
             let candidate = Endpoint { username, password, ..endpoint.clone() };
             match probe::log_in(client, candidate, &prefixes, self.is_sentinel).await {
-                Ok(granted) if granted.forbidden.contains(&true) => restricted.push(granted),
+                Ok(granted) if granted.forbidden_inspections.contains(&true) => {
+                    restricted.push(granted)
+                }
                 Ok(granted) => return Ok(granted),
                 // Redis closes the connection if a password is too long.
                 Err(LoginFailure::Rejected(why) | LoginFailure::Transport(why)) => {
@@ -406,7 +409,9 @@ impl ServerAccess {
             }
         }
 
-        let least_restricted = restricted.into_iter().min_by(|a, b| a.forbidden.cmp(&b.forbidden));
+        let least_restricted = restricted
+            .into_iter()
+            .min_by(|a, b| a.forbidden_inspections.cmp(&b.forbidden_inspections));
         least_restricted.ok_or_else(|| LoginFailure::Rejected(describe_rejections(&rejections)))
     }
 }

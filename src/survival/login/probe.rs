@@ -8,7 +8,7 @@ use crate::survival::traffic::{
 };
 
 /// The timeouts of one attempt.
-const LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 2000 };
+const ATTEMPT_TIMEOUTS: Limits = Limits { connect_ms: 1500, answer_ms: 2000 };
 
 /// The commands with which the test inspects a Redis, the most important first. A login counts as
 /// working even if it may not run them.
@@ -47,7 +47,7 @@ pub(super) struct GrantedLogin {
     /// For each command that inspects the server, whether it is forbidden to this user. The most
     /// important command is first. So when these lists of two logins are compared, the lesser list
     /// belongs to the better login.
-    pub(super) forbidden: Vec<bool>,
+    pub(super) forbidden_inspections: Vec<bool>,
 }
 
 /// Succeeds if the server answers in RESP, even if only to ask for a password.
@@ -55,7 +55,7 @@ pub(super) async fn check_transport(
     client: &Client,
     endpoint: &Endpoint,
 ) -> Result<(), LoginFailure> {
-    let reply = client.command_within(endpoint, &["PING"], LIMITS).await?;
+    let reply = client.command_within(endpoint, &["PING"], ATTEMPT_TIMEOUTS).await?;
     match check_permitted(&reply) {
         Err(LoginFailure::Rejected(_)) => Ok(()),
         other => other,
@@ -81,14 +81,19 @@ pub(super) async fn log_in(
             // XX writes only to a key that exists, and this one does not.
             &[&["SET", &key, "", "XX"], &["GET", &key]]
         };
-        let replies = client.commands(&endpoint, &[required, inspection].concat(), LIMITS).await?;
+        let replies =
+            client.commands(&endpoint, &[required, inspection].concat(), ATTEMPT_TIMEOUTS).await?;
 
         let mut required_replies = replies.iter().take(required.len());
         match required_replies.try_for_each(check_permitted) {
             Ok(()) => {
                 let inspection_replies = replies.iter().skip(required.len());
                 let forbidden = inspection_replies.map(is_forbidden).collect();
-                return Ok(GrantedLogin { endpoint, prefix: prefix.to_owned(), forbidden });
+                return Ok(GrantedLogin {
+                    endpoint,
+                    prefix: prefix.to_owned(),
+                    forbidden_inspections: forbidden,
+                });
             }
             // Another prefix may be allowed.
             Err(LoginFailure::Rejected(why)) if why.starts_with("NOPERM") => last_rejection = why,

@@ -30,7 +30,7 @@ pub(super) struct ManifestUpdate {
     pub(super) replaced: BTreeSet<String>,
     /// The workloads whose pods are replaced only because the test restarts them. In a real upgrade
     /// their pods would keep running.
-    pub(super) restarted: Vec<String>,
+    pub(super) restarted_only_by_test: Vec<String>,
     /// The workloads that would keep running with the old password in a real upgrade, while the
     /// others get the new one.
     pub(super) with_old_password: Vec<String>,
@@ -44,7 +44,7 @@ impl ManifestUpdate {
     /// Whether the workload's pods would keep running in a real upgrade.
     fn leaves_running(&self, workload: &ObjectKey) -> bool {
         let name = workload.to_string();
-        !self.replaced.contains(&name) || self.restarted.contains(&name)
+        !self.replaced.contains(&name) || self.restarted_only_by_test.contains(&name)
     }
 }
 
@@ -149,7 +149,7 @@ impl SurvivalRun {
         // An operator's workloads are not restarted here. Their pods are deleted one by one
         // instead.
         if new_plan.operator_resource().is_some() {
-            update.restarted = to_restart.iter().map(ToString::to_string).collect();
+            update.restarted_only_by_test = to_restart.iter().map(ToString::to_string).collect();
             return Ok(());
         }
 
@@ -157,7 +157,7 @@ impl SurvivalRun {
         for workload in &to_restart {
             let object = new_plan.set.get(workload);
             if !object.is_some_and(|object| is_reloaded(object, &changed_config_names)) {
-                update.restarted.push(workload.to_string());
+                update.restarted_only_by_test.push(workload.to_string());
             }
         }
 
@@ -172,7 +172,7 @@ impl SurvivalRun {
                 .await?;
         } else {
             update.with_old_password =
-                self.workloads_with_old_password(new_plan, &update.restarted);
+                self.workloads_with_old_password(new_plan, &update.restarted_only_by_test);
         }
 
         for workload in &to_restart {
@@ -213,7 +213,7 @@ impl SurvivalRun {
             .cloned()
             .collect();
 
-        let deadline_ms = self.deployment.now_ms() + 2 * self.timeouts.slack;
+        let deadline_ms = self.deployment.now_ms() + 2 * self.timeouts.margin_ms;
         self.watch(async |view| {
             let current = live_templates(self.target(), &changed_workloads).await?;
             let outdated =
@@ -221,7 +221,7 @@ impl SurvivalRun {
             let Some((key, _)) = outdated else { return Ok(Poll::Ready(())) };
 
             if view.at_ms < deadline_ms {
-                return Ok(self.awaiting(format!("the operator to update {key}"), deadline_ms));
+                return Ok(self.keep_waiting(format!("the operator to update {key}"), deadline_ms));
             }
             Err(SurvivalError::Untested(format!("the operator did not update {key}")))
         })
@@ -250,7 +250,7 @@ impl SurvivalRun {
         let deadline_ms = self.deployment.now_ms() + JOB_TIMEOUT_MS;
         self.watch(async |view| {
             if is_any_job_running(self.target(), &jobs).await? && view.at_ms < deadline_ms {
-                return Ok(self.awaiting("Jobs to end", deadline_ms));
+                return Ok(self.keep_waiting("Jobs to end", deadline_ms));
             }
             Ok(Poll::Ready(()))
         })
@@ -264,7 +264,8 @@ impl SurvivalRun {
             && let Some(pod) = new_plan.set.get(workload)
         {
             if let Some(live) = target.get(workload).await? {
-                self.during(fault::delete_pod(target, &live, fault::Deletion::InOrder)).await?;
+                self.poll_during(fault::delete_pod(target, &live, fault::Deletion::InOrder))
+                    .await?;
             }
             target.apply(std::slice::from_ref(pod)).await?;
         } else {
@@ -328,7 +329,7 @@ async fn delete_removed_workloads(
     new_plan: &SurvivalPlan,
 ) -> Result {
     let resources: BTreeSet<ObjectKey> =
-        old_plan.objects.iter().filter_map(Object::made_for).collect();
+        old_plan.objects.iter().filter_map(Object::owning_custom_resource).collect();
     for resource in &resources {
         if new_plan.set.get(resource).is_none() {
             target.delete(resource, None).await?;
@@ -336,7 +337,8 @@ async fn delete_removed_workloads(
     }
 
     for object in &old_plan.objects {
-        let is_plain_workload = Workload::of(object).is_some() && object.made_for().is_none();
+        let is_plain_workload =
+            Workload::of(object).is_some() && object.owning_custom_resource().is_none();
         if is_plain_workload && new_plan.set.get(&object.key()).is_none() {
             delete_if_exists(target, &object.key()).await?;
         }
@@ -395,7 +397,7 @@ fn explain_refusal(
     let old = old_plan.set.get(&key);
     let new = new_plan.set.get(&key)?;
     let is_unchanged = old.is_some_and(|old| old.json == new.json);
-    if is_unchanged || is_stand_in(new) {
+    if is_unchanged || is_generated_substitute(new) {
         return None;
     }
 
@@ -420,11 +422,11 @@ fn explain_refusal(
 fn defines_storage_class(plan: &SurvivalPlan, claim: &Object) -> bool {
     let name = claim.str_at("/spec/storageClassName");
     let mut classes = plan.set.of_kind("StorageClass");
-    classes.any(|class| Some(class.name()) == name && !is_stand_in(class))
+    classes.any(|class| Some(class.name()) == name && !is_generated_substitute(class))
 }
 
 /// Whether this tool generated the object in place of one that the manifests lack. Such an object
 /// has no location in any file.
-fn is_stand_in(object: &Object) -> bool {
+fn is_generated_substitute(object: &Object) -> bool {
     object.places.is_empty()
 }

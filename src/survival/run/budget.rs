@@ -100,11 +100,13 @@ impl SurvivalRun {
 
         // Release any earlier share before waiting for the new one.
         self.budget_share.take();
-        let share = self.during(budget.acquire(bytes * total_cost_per_byte)).await?;
+        let share = self.poll_during(budget.acquire(bytes * total_cost_per_byte)).await?;
         self.budget_share.replace(Some(share));
 
         let is_sample = bytes < full_bytes;
-        self.measure(|capacity| capacity.predicted_for_bytes = is_sample.then_some(full_bytes));
+        self.update_capacity(|capacity| {
+            capacity.predicted_for_bytes = is_sample.then_some(full_bytes)
+        });
         Ok(bytes)
     }
 }

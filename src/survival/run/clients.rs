@@ -16,9 +16,9 @@ use super::{
 use crate::survival::{
     Result, SurvivalError,
     deadline::WaitProgress,
-    deployment::LIMITS,
+    deployment::POLL_TIMEOUTS,
     observation::{WriteOutcome, WriteStreak},
-    outage::WAIT_MS,
+    outage::SLOW_WRITE_MS,
     traffic::{self, Endpoint, Fate, Ledger, Workload, Write},
     view::{HealthProblem, HealthView, Member, ProblemKind},
 };
@@ -45,12 +45,12 @@ impl SurvivalRun {
         }
 
         let preferred = self.choose_route(&self.view()).await?;
-        self.observation.borrow_mut().route = preferred.recorded();
+        self.observation.borrow_mut().route = preferred.to_client_route();
 
         for route in [preferred, LiveRoute::Pods] {
             // The next poll starts the clients on this route.
             self.route.replace(Some(route));
-            let mut progress = WaitProgress::since(&self.view(), self.deployment.now_ms());
+            let mut progress = WaitProgress::after_fault(&self.view(), self.deployment.now_ms());
             // Select no problem of the servers, so that only those of the clients count.
             let problems = self.settle(&mut progress, NO_STEADY_TIME, |_| false).await?.problems;
             if problems.is_empty() {
@@ -142,8 +142,8 @@ impl SurvivalRun {
 
     /// Returns the writes for a new client of the shard. Each client gets keys of its own.
     fn next_client_workload(&self, shard_index: usize) -> Workload {
-        let number = self.writers.get();
-        self.writers.set(number + 1);
+        let number = self.started_writers.get();
+        self.started_writers.set(number + 1);
         let infix = format!("in-flight-{number}:");
 
         let shards = self.shards.borrow();
@@ -151,8 +151,8 @@ impl SurvivalRun {
         match self.scenario_data.get() {
             Some(data) => data.workload(shard, &infix).per_second(SCENARIO_RATE),
             None => {
-                let keys = ClientData::KEYS.workload(shard, &infix);
-                Workload { writers: 1, limits: LIMITS, ..keys }.per_second(EVENT_RATE)
+                let keys = ClientData::STRINGS.workload(shard, &infix);
+                Workload { writers: 1, limits: POLL_TIMEOUTS, ..keys }.per_second(EVENT_RATE)
             }
         }
     }
@@ -160,7 +160,7 @@ impl SurvivalRun {
     /// Returns a problem for the first client whose latest write since `since_ms` was not
     /// acknowledged by its shard's master.
     pub(super) fn client_problem(&self, view: &HealthView, since_ms: u64) -> Option<HealthProblem> {
-        let route = self.route.borrow().as_ref()?.recorded();
+        let route = self.route.borrow().as_ref()?.to_client_route();
         let masters = self.masters(view);
 
         for (shard, master) in self.shards.borrow().iter().zip(masters) {
@@ -195,9 +195,9 @@ impl SurvivalRun {
 /// If the client has made a write since the last poll, stores it with the time of this poll.
 fn note_latest_write(writer: &mut ShardWriter, at_ms: u64) {
     let latest = writer.current.as_ref().and_then(|(_, writing)| writing.last());
-    let noted = writer.last_seen.as_ref().map(|(_, write)| write);
+    let noted = writer.last_seen_write.as_ref().map(|(_, write)| write);
     if latest.as_ref() != noted {
-        writer.last_seen = latest.map(|write| (at_ms, write));
+        writer.last_seen_write = latest.map(|write| (at_ms, write));
     }
 }
 
@@ -208,7 +208,7 @@ fn write_error<'s>(
     master: Option<&Member>,
     since_ms: u64,
 ) -> Option<&'s str> {
-    let write = match &shard.writer.last_seen {
+    let write = match &shard.writer.last_seen_write {
         Some((seen_ms, write)) if *seen_ms >= since_ms => write,
         _ => return Some("no answer"),
     };
@@ -238,9 +238,9 @@ fn summarise(
     let mut writes: Vec<&Write> = writes.iter().collect();
     // With several connections, answers come in another order than the writes were sent. A write
     // is "missed" if it failed because Redis was unavailable.
-    writes.sort_by_key(
-        |write| if write.is_missed() { write.sent_unix_ns } else { write.answered_unix_ns },
-    );
+    writes.sort_by_key(|write| {
+        if write.failed_due_to_outage() { write.sent_unix_ns } else { write.answered_unix_ns }
+    });
 
     let mut streaks: Vec<WriteStreak> = Vec::new();
     let mut last_acknowledged_ms: u64 = 0;
@@ -251,7 +251,7 @@ fn summarise(
         if let Some(earlier_ms) = skipped_since_ms.take() {
             sent_ms = sent_ms.min(earlier_ms);
         }
-        if !write.is_acknowledged() && !write.is_missed() {
+        if !write.is_acknowledged() && !write.failed_due_to_outage() {
             skipped_since_ms = Some(sent_ms);
             continue;
         }
@@ -261,19 +261,19 @@ fn summarise(
         let mut waits = Vec::new();
         if write.is_acknowledged() {
             let waiting_since_ms = last_acknowledged_ms.max(sent_ms);
-            if waiting_since_ms + WAIT_MS <= answered_ms {
+            if waiting_since_ms + SLOW_WRITE_MS <= answered_ms {
                 waits.push(waiting_since_ms..answered_ms);
             }
             last_acknowledged_ms = answered_ms;
         }
 
-        let single = group_of_one(write, answered_ms, waits, lost);
+        let single = streak_of_one(write, answered_ms, waits, lost);
         append_or_merge(&mut streaks, single);
     }
     streaks
 }
 
-fn group_of_one(
+fn streak_of_one(
     write: &Write,
     answered_ms: u64,
     waits: Vec<Range<u64>>,

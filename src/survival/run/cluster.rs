@@ -120,7 +120,10 @@ impl SurvivalRun {
 
     /// Runs the set-up of a cluster again after `docker compose down`, as `docker compose up` does.
     /// `before` is the view from before `down`.
-    pub(in crate::survival) async fn form_again_after_down(&self, before: &HealthView) -> Result {
+    pub(in crate::survival) async fn form_cluster_after_compose_down(
+        &self,
+        before: &HealthView,
+    ) -> Result {
         let old_nodes = self.cluster_nodes(before);
         let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
         setups.retain(|setup| setup.is_of_compose());
@@ -136,7 +139,7 @@ impl SurvivalRun {
         self.await_dns().await?;
         setups.retain(|setup| self.plan.can_run(setup));
         for setup in &setups {
-            self.run_again(setup).await?;
+            self.rerun_setup(setup).await?;
         }
         // If the cluster is formed already, a set-up may still reset it. The nodes do not show
         // that, so wait for the set-ups themselves.
@@ -153,14 +156,14 @@ impl SurvivalRun {
     /// forming took, and a margin.
     async fn await_first_attempts(&self, setups: &[&Object]) -> Result {
         let forming_ms = self.cluster_formed_at_ms.get().min(FORMING_TIMEOUT_MS);
-        let until_ms = self.deployment.now_ms() + forming_ms + self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + forming_ms + self.timeouts.margin_ms;
 
         for setup in setups {
             let poll =
                 async |view: &HealthView| self.poll_first_attempt(setup, view, until_ms).await;
             let has_exited = self.watch(poll).await?;
             if !has_exited {
-                self.tracker.borrow_mut().unfinished_setup = Some(setup.subject());
+                self.tracker.borrow_mut().unfinished_setup = Some(setup.report_name());
             }
         }
         Ok(())
@@ -178,7 +181,7 @@ impl SurvivalRun {
         if has_exited || view.at_ms >= until_ms {
             return Ok(Poll::Ready(has_exited));
         }
-        Ok(self.awaiting("the set-up of the cluster to end", until_ms))
+        Ok(self.keep_waiting("the set-up of the cluster to end", until_ms))
     }
 
     /// Returns a note for the report if `docker compose up` started a set-up that has not exited. A
@@ -200,7 +203,7 @@ impl SurvivalRun {
             let mut nodes = self.cluster_nodes(view);
             nodes.retain(|node| old_nodes.iter().all(|old| old.uid != node.uid));
             if nodes.len() < old_nodes.len() && view.at_ms < until_ms {
-                return Ok(self.awaiting("the cluster nodes to start again", until_ms));
+                return Ok(self.keep_waiting("the cluster nodes to start again", until_ms));
             }
             Ok(Poll::Ready(nodes))
         })
@@ -227,7 +230,7 @@ impl SurvivalRun {
     /// Gives the manifests their chance to form the cluster. If they assign no slot, forms it.
     async fn await_or_form(&self) -> Result<ClusterOrigin> {
         let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
-        let pods_may_form = setups.is_empty() && setup::may_be_in_pods(&self.plan.set);
+        let pods_may_form = setups.is_empty() && setup::pod_start_may_form_cluster(&self.plan.set);
         setups.retain(|setup| self.plan.can_run(setup));
 
         // Run the set-ups again that gave up before the nodes were up.
@@ -236,7 +239,7 @@ impl SurvivalRun {
         if !early_setups.is_empty() && !has_slots(&self.cluster_nodes(&self.poll().await?)) {
             self.await_dns().await?;
             for setup in early_setups {
-                early_starts.push(self.run_again(setup).await?);
+                early_starts.push(self.rerun_setup(setup).await?);
             }
             self.await_setups(&setups, pods_may_form).await?;
         }
@@ -251,12 +254,12 @@ impl SurvivalRun {
             self.first_failure(&setups).await?.or_else(|| self.failure_in_server_pods());
         self.create_cluster(&nodes).await?;
 
-        let until_ms = self.deployment.now_ms() + self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + self.timeouts.margin_ms;
         self.watch(async |view| {
             if is_formed(&self.cluster_nodes(view)) || view.at_ms > until_ms {
                 return Ok(Poll::Ready(()));
             }
-            Ok(self.awaiting("the cluster nodes to meet", until_ms))
+            Ok(self.keep_waiting("the cluster nodes to meet", until_ms))
         })
         .await?;
         Ok(ClusterOrigin::ByRun(failed_setup))
@@ -273,7 +276,7 @@ impl SurvivalRun {
             run: self,
             setups,
             pods_may_form,
-            reachable_from_ms: self.deployment.now_ms() + self.timeouts.dns(),
+            reachable_from_ms: self.deployment.now_ms() + self.timeouts.dns_delay_ms(),
             deadline_ms: self.deployment.now_ms() + FORMING_TIMEOUT_MS,
             early_attempts: BTreeMap::new(),
         };
@@ -281,7 +284,7 @@ impl SurvivalRun {
     }
 
     /// Deletes a set-up and applies it again, as its owner would once the nodes are up.
-    async fn run_again(&self, setup: &Object) -> Result<EarlyStart> {
+    async fn rerun_setup(&self, setup: &Object) -> Result<EarlyStart> {
         let key = setup.key();
         let log = self.first_failure(&[setup]).await?.map(|failed| failed.log).unwrap_or_default();
 
@@ -304,7 +307,7 @@ impl SurvivalRun {
     /// Returns a failure for a set-up that runs inside the Redis pods, if there is one. Its log is
     /// left out: it is mixed with the log of Redis, so it does not show which of the two failed.
     fn failure_in_server_pods(&self) -> Option<FailedSetup> {
-        let workload = setup::in_server_pods(&self.plan.set, &self.plan.roles)
+        let workload = setup::server_workload_forming_cluster(&self.plan.set, &self.plan.roles)
             .filter(|workload| self.plan.can_run(workload))?;
         Some(FailedSetup {
             name: workload.name().to_owned(),
@@ -363,7 +366,7 @@ impl SurvivalRun {
 
     /// Assigns the replicas to the masters in turn, each as soon as it knows its master.
     async fn attach_cluster_replicas(&self, masters: &[Member], replicas: &[Member]) -> Result {
-        let until_ms = self.deployment.now_ms() + self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + self.timeouts.margin_ms;
         for (replica, master) in replicas.iter().zip(masters.iter().cycle()) {
             let master_node = master.redis().and_then(RedisStatus::myself);
             let master_id = master_node.map(|node| node.id.clone()).unwrap_or_default();
@@ -389,7 +392,7 @@ impl SurvivalRun {
             if is_known || view.at_ms > until_ms {
                 return Ok(Poll::Ready(is_known));
             }
-            Ok(self.awaiting("the cluster nodes to meet", until_ms))
+            Ok(self.keep_waiting("the cluster nodes to meet", until_ms))
         })
         .await
     }
@@ -434,7 +437,7 @@ impl<'s> SetupWatch<'_, 's> {
         let nodes = run.cluster_nodes(view);
         // The replicas follow within seconds, even if the set-up keeps running.
         if has_slots(&nodes) {
-            self.deadline_ms = self.deadline_ms.min(view.at_ms + run.timeouts.slack);
+            self.deadline_ms = self.deadline_ms.min(view.at_ms + run.timeouts.margin_ms);
         }
 
         let mut is_forming = self.pods_may_form && !is_formed(&nodes);
@@ -463,7 +466,7 @@ impl<'s> SetupWatch<'_, 's> {
         }
 
         if is_forming && view.at_ms < self.deadline_ms {
-            return Ok(run.awaiting("the manifests to form the cluster", self.deadline_ms));
+            return Ok(run.keep_waiting("the manifests to form the cluster", self.deadline_ms));
         }
         Ok(Poll::Ready(early_setups))
     }

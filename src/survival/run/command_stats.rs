@@ -70,7 +70,9 @@ impl SurvivalRun {
         if self.has_lasting_fault() || view.redis().count() < self.expected_pods(are_sentinels) {
             return Ok(None);
         }
-        let Ok(info) = self.ask_all(&["INFO", "commandstats"]).await? else { return Ok(None) };
+        let Ok(info) = self.send_to_every_redis(&["INFO", "commandstats"]).await? else {
+            return Ok(None);
+        };
 
         let mut stats = CommandStats {
             run_ids: view.redis().map(|(member, _)| member.run_id.clone()).collect(),

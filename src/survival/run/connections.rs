@@ -27,7 +27,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The timeouts of one attempt. A network policy drops packets, so a connection that is not open in
 /// time counts as blocked.
-const LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 3000 };
+const CONNECTION_LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 3000 };
 /// How long a result may still change. A hook may still be creating users, and a network plugin may
 /// not know a new pod yet.
 const SETTLING_MS: u64 = 3000;
@@ -72,18 +72,18 @@ enum DialPlan<'c> {
 
 /// The result of trying a connection.
 struct DialOutcome {
-    reach: ConnectionOutcome,
+    result: ConnectionOutcome,
     /// The error, or why the connection was not tried.
     reason: Option<String>,
 }
 
 impl DialOutcome {
     fn new(reach: ConnectionOutcome) -> Self {
-        Self { reach, reason: None }
+        Self { result: reach, reason: None }
     }
 
     fn not_tried(reason: &str) -> Self {
-        Self { reach: ConnectionOutcome::NotTried, reason: Some(reason.to_owned()) }
+        Self { result: ConnectionOutcome::NotTried, reason: Some(reason.to_owned()) }
     }
 
     fn from_answer(answer: &Answer) -> Self {
@@ -110,7 +110,7 @@ impl DialOutcome {
         } else {
             ConnectionOutcome::Refused
         };
-        Self { reach, reason: Some(error.clone()) }
+        Self { result: reach, reason: Some(error.clone()) }
     }
 }
 
@@ -188,7 +188,8 @@ impl SurvivalRun {
     fn asks_for_another_master(&self, dial: &Dial) -> bool {
         let Via::Sentinels { master: Some(name), .. } = &dial.via else { return false };
         let mut monitors = self.plan.roles.sentinels.iter().flat_map(|sentinel| &sentinel.monitors);
-        !self.deployment.monitored.contains(name) && monitors.any(|monitor| monitor.name == *name)
+        !self.deployment.monitored_names.contains(name)
+            && monitors.any(|monitor| monitor.name == *name)
     }
 
     /// Builds the endpoints that the application would use, or finds why they cannot be tried.
@@ -347,7 +348,7 @@ impl SurvivalRun {
             address: redactor.text(&connection.address),
             is_of_setup: connection.is_cluster_setup,
             after_event,
-            result: outcome.reach,
+            result: outcome.result,
             reason: reason.map(|reason| redactor.text(&reason)),
         }
     }
@@ -371,15 +372,15 @@ impl SurvivalRun {
 
         let outcome = wait::poll(RETRY_INTERVAL, async || {
             let outcome = self.try_endpoints(client, dial, endpoints).await?;
-            let until_ms = began_ms + self.retry_window_ms(outcome.reach, predicted_fault, dial);
+            let until_ms = began_ms + self.retry_window_ms(outcome.result, predicted_fault, dial);
             if self.deployment.now_ms() >= until_ms {
                 return Result::Ok(Poll::Ready(outcome));
             }
-            Ok(self.awaiting(format!("{} to connect", connection.describe_clients()), until_ms))
+            Ok(self.keep_waiting(format!("{} to connect", connection.describe_clients()), until_ms))
         })
         .await?;
 
-        match self.inconclusive_reason(outcome.reach, predicted_fault, dial) {
+        match self.inconclusive_reason(outcome.result, predicted_fault, dial) {
             Some(reason) => Ok(DialOutcome::not_tried(reason)),
             None => Ok(outcome),
         }
@@ -402,7 +403,7 @@ impl SurvivalRun {
             _ if predicted_fault.is_some() => 0,
             ConnectionOutcome::LoginRefused => SETTLING_MS,
             ConnectionOutcome::ReadOnly if dial.via != Via::Proxy => SETTLING_MS,
-            _ => self.timeouts.slack + self.timeouts.probes,
+            _ => self.timeouts.margin_ms + self.timeouts.probes_ms,
         }
     }
 
@@ -416,7 +417,7 @@ impl SurvivalRun {
         let lacks_job = self.plan.set.of_kind("Job").any(|job| !self.plan.can_run(job));
         match result {
             ConnectionOutcome::LoginRefused | ConnectionOutcome::NeedlessPassword
-                if dial.login == ClientLogin::Ours =>
+                if dial.login == ClientLogin::TestCredentials =>
             {
                 Some("the login of the test does not work there")
             }
@@ -449,8 +450,9 @@ impl SurvivalRun {
         let mut first_failure = None;
         for endpoint in endpoints {
             let outcome = sample_endpoint(client, endpoint, &missing_key, samples).await?;
-            let is_reader_at_replica = outcome.reach == ConnectionOutcome::ReadOnly && !dial.writes;
-            if outcome.reach == ConnectionOutcome::Works || is_reader_at_replica {
+            let is_reader_at_replica =
+                outcome.result == ConnectionOutcome::ReadOnly && !dial.writes;
+            if outcome.result == ConnectionOutcome::Works || is_reader_at_replica {
                 return Ok(DialOutcome::new(ConnectionOutcome::Works));
             }
             first_failure.get_or_insert(outcome);
@@ -468,9 +470,10 @@ async fn sample_endpoint(
 ) -> Result<DialOutcome> {
     for _ in 0..samples {
         // With XX, a write to a missing key changes nothing.
-        let reply = client.command_within(endpoint, &["SET", key, "", "XX"], LIMITS).await?;
+        let reply =
+            client.command_within(endpoint, &["SET", key, "", "XX"], CONNECTION_LIMITS).await?;
         let outcome = DialOutcome::from_answer(&reply.answer);
-        if outcome.reach != ConnectionOutcome::Works {
+        if outcome.result != ConnectionOutcome::Works {
             return Ok(outcome);
         }
     }
@@ -485,7 +488,7 @@ fn logs_in_as_named_user(plan: &DialPlan<'_>) -> bool {
 /// Replaces the test's own user and password in the endpoint with those of the application.
 fn with_login(endpoint: Endpoint, login: &ClientLogin) -> Endpoint {
     match login {
-        ClientLogin::Ours => endpoint,
+        ClientLogin::TestCredentials => endpoint,
         ClientLogin::Anonymous => Endpoint { username: None, password: None, ..endpoint },
         ClientLogin::Given { user, password } => Endpoint {
             username: user.clone(),

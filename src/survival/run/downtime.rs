@@ -54,7 +54,7 @@ impl SurvivalRun {
         let pods_by_uid: BTreeMap<_, _> =
             members.iter().map(|member| (&member.uid, self.deployment.pod(member))).collect();
         let deletions = pods_by_uid.values().map(|pod| delete_if_present(target, &pod.json));
-        self.during(try_join_all(deletions)).await?;
+        self.poll_during(try_join_all(deletions)).await?;
 
         self.poll_for(duration).await?;
 
@@ -89,7 +89,7 @@ impl SurvivalRun {
         }
 
         self.inject_fault(RedisFaultKind::Kill, &members).await?;
-        let recovered = self.recover(NO_STEADY_TIME).await?;
+        let recovered = self.await_healthy_again(NO_STEADY_TIME).await?;
         if !recovered {
             return Ok(());
         }

@@ -24,7 +24,7 @@ use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a Sentinel in TILT mode may postpone an election. The mode lasts 30 s after each stall.
-const TILT_MS: u64 = 90_000;
+const MAX_TILT_DELAY_MS: u64 = 90_000;
 /// How long to wait beyond the failure timeout if the Sentinels lack the votes for an election.
 /// This lets them log their attempt.
 const LAST_VOTE_MS: u64 = 3000;
@@ -39,7 +39,8 @@ impl SurvivalRun {
     /// Whether Sentinels or cluster nodes watch the master, and were healthy before the event.
     pub(in crate::survival) fn can_fail_over(&self) -> bool {
         // The failure timeout is 0 if nothing replaces a master.
-        self.timeouts.detection > 0 && self.observation.borrow().before.problems.is_empty()
+        self.timeouts.failure_detection_ms > 0
+            && self.observation.borrow().before.problems.is_empty()
     }
 
     /// Returns the master of the first shard.
@@ -107,8 +108,8 @@ impl SurvivalRun {
         let kills = containers
             .iter()
             .map(|container| fault::kill_container(self.target(), container, Kill::Kill));
-        self.during(try_join_all(kills)).await?;
-        self.deployment.ended.borrow_mut().extend_from_slice(members);
+        self.poll_during(try_join_all(kills)).await?;
+        self.deployment.ended_by_faults.borrow_mut().extend_from_slice(members);
         Ok(())
     }
 
@@ -137,11 +138,11 @@ impl SurvivalRun {
                 workloads.into_iter().map(|workload| fault::restart_workload(target, workload));
             try_join_all(restarts).await?;
             let removals = pods_by_uid.values().map(|pod| fault::await_pod_gone(target, &pod.json));
-            self.during(try_join_all(removals)).await?;
+            self.poll_during(try_join_all(removals)).await?;
         } else {
             let deletions =
                 pods_by_uid.values().map(|pod| fault::delete_pod(target, &pod.json, deletion));
-            self.during(try_join_all(deletions)).await?;
+            self.poll_during(try_join_all(deletions)).await?;
         }
 
         if is_graceful {
@@ -202,7 +203,7 @@ impl SurvivalRun {
             };
             if promoted.is_none() && view.at_ms < until_ms {
                 let awaited = format!("a replica to take over from {}", old_master.pod);
-                return Ok(self.awaiting(awaited, until_ms));
+                return Ok(self.keep_waiting(awaited, until_ms));
             }
             Ok(Poll::Ready(Some(Election { promoted, view: view.clone() })))
         })
@@ -220,15 +221,15 @@ impl SurvivalRun {
     /// that they depend on the old master's return.
     pub(in crate::survival) async fn await_clients(&self) -> Result {
         let began_ms = self.deployment.now_ms();
-        let switch_ms = self
-            .timeouts
-            .at_least_operator_failover(2 * self.timeouts.slack + self.timeouts.detection);
-        let until_ms = began_ms + switch_ms + self.timeouts.probes;
+        let switch_ms = self.timeouts.at_least_operator_failover(
+            2 * self.timeouts.margin_ms + self.timeouts.failure_detection_ms,
+        );
+        let until_ms = began_ms + switch_ms + self.timeouts.probes_ms;
 
         let watching = self.watch(async |view| {
             let problem = self.client_problem(view, began_ms);
             if problem.is_some() && view.at_ms < until_ms {
-                return Ok(self.awaiting("clients to write to the new master", until_ms));
+                return Ok(self.keep_waiting("clients to write to the new master", until_ms));
             }
             Ok(Poll::Ready(problem))
         });
@@ -300,12 +301,12 @@ impl SurvivalRun {
                 .filter(|member| !member.ready)
                 .map(|member| progress.member_deadline(member, &self.timeouts))
                 .max()
-                .unwrap_or(progress.advanced_ms + self.timeouts.slack / 2);
+                .unwrap_or(progress.last_milestone_ms + self.timeouts.margin_ms / 2);
             let cannot_move = members.iter().any(|member| is_blocked_by_node_affinity(member));
             if cannot_move || view.at_ms > until_ms {
                 return Ok(Poll::Ready(false));
             }
-            Ok(self.awaiting("another node for the pod", until_ms))
+            Ok(self.keep_waiting("another node for the pod", until_ms))
         })
         .await
     }
@@ -326,21 +327,21 @@ impl ElectionDeadline {
     /// Moves the deadline later if the view shows that the election needs more time.
     fn extend(&mut self, view: &HealthView) {
         if view.sentinels().any(|(_, sentinel)| sentinel.tilt) {
-            self.counted_from_ms = view.at_ms.min(self.began_ms + TILT_MS);
+            self.counted_from_ms = view.at_ms.min(self.began_ms + MAX_TILT_DELAY_MS);
         }
 
-        let can_elect = self.timeouts.detection > 0 && self.has_candidates;
+        let can_elect = self.timeouts.failure_detection_ms > 0 && self.has_candidates;
         let wait_ms = if can_elect {
-            self.timeouts.election(view)
+            self.timeouts.takeover_ms(view)
         } else {
-            self.timeouts.detection + NO_ELECTION_MS
+            self.timeouts.failure_detection_ms + NO_ELECTION_MS
         };
         self.until_ms = self.until_ms.max(self.counted_from_ms + wait_ms);
     }
 
     /// Returns the earlier deadline that applies while the Sentinels lack the votes.
     fn until_last_vote_ms(&self) -> u64 {
-        self.until_ms.min(self.counted_from_ms + self.timeouts.detection + LAST_VOTE_MS)
+        self.until_ms.min(self.counted_from_ms + self.timeouts.failure_detection_ms + LAST_VOTE_MS)
     }
 }
 

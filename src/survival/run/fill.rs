@@ -33,7 +33,7 @@ const MIN_FREED_BATCHES: u64 = 24;
 /// about 2 µs of CPU time per key, so this stands for 1,000 writes per second.
 const KEYS_PER_OVERWRITE: u64 = 500;
 /// The resident memory of an empty Redis, in bytes. This part does not grow with the data.
-const EMPTY_RSS: u64 = 8 << 20;
+const EMPTY_RSS_BYTES: u64 = 8 << 20;
 
 /// Why filling ended.
 #[derive(Debug, PartialEq)]
@@ -137,14 +137,14 @@ impl SurvivalRun {
 
     /// Returns how many keys filling has left in Redis.
     pub(in crate::survival) fn filled_keys(&self) -> u64 {
-        self.batches.get() * KEYS_PER_BATCH
+        self.filled_batches.get() * KEYS_PER_BATCH
     }
 
     /// Records how many batches Redis holds, and adjusts the count of acknowledged writes.
     fn set_batches(&self, batches: u64) {
         let keys_in =
             |batches: u64| usize::try_from(batches * KEYS_PER_BATCH).unwrap_or(usize::MAX);
-        let old_batches = self.batches.replace(batches);
+        let old_batches = self.filled_batches.replace(batches);
 
         let shard = &mut self.observation.borrow_mut().shards[0];
         shard.acknowledged = shard.acknowledged + keys_in(batches) - keys_in(old_batches);
@@ -156,12 +156,12 @@ impl SurvivalRun {
         let copied_bytes = copied_bytes.max(info.number("current_cow_size"));
         let used_bytes = info.number("used_memory_rss") + copied_bytes;
 
-        self.measure(|capacity| {
+        self.update_capacity(|capacity| {
             capacity.data_bytes = capacity.data_bytes.max(info.data_bytes());
             capacity.peak_memory_bytes = if capacity.predicted_for_bytes.is_some() {
                 // The data is only a sample, so scale the memory up to the full size. A prediction
                 // from a larger sample replaces an earlier one.
-                Some(capacity.at_full_size(used_bytes.saturating_sub(EMPTY_RSS)))
+                Some(capacity.at_full_size(used_bytes.saturating_sub(EMPTY_RSS_BYTES)))
             } else {
                 // Cap the peak at the limit. Redis also counts the pages of its program, which the
                 // kernel drops before it kills a process.
@@ -183,39 +183,40 @@ impl SurvivalRun {
         let mut oom_reply: Option<String> = None;
 
         // The closure runs at each poll. It returns `None` to go on, and `Some` with the outcome.
-        let filling = self.while_it_runs(master, "Redis to fill", async |polled_master, info| {
-            self.record_memory(info, 0);
+        let filling =
+            self.poll_process_until(master, "Redis to fill", async |polled_master, info| {
+                self.record_memory(info, 0);
 
-            let evicted = info.number("evicted_keys");
-            if evicted > *evicted_at_start.get_or_insert(evicted) {
-                return Ok(Some(FillOutcome::Evicting));
-            }
-            if let Some(reply) = oom_reply.take() {
-                return Ok(Some(FillOutcome::Refused(reply)));
-            }
-            if info.data_bytes() >= target_bytes {
-                return Ok(Some(FillOutcome::Done));
-            }
-            if self.must_pause_filling(polled_master, info) {
-                return Ok(None);
-            }
+                let evicted = info.number("evicted_keys");
+                if evicted > *evicted_at_start.get_or_insert(evicted) {
+                    return Ok(Some(FillOutcome::Evicting));
+                }
+                if let Some(reply) = oom_reply.take() {
+                    return Ok(Some(FillOutcome::Refused(reply)));
+                }
+                if info.data_bytes() >= target_bytes {
+                    return Ok(Some(FillOutcome::Done));
+                }
+                if self.must_pause_filling(polled_master, info) {
+                    return Ok(None);
+                }
 
-            let next_bytes = step_bytes.min(target_bytes - info.data_bytes());
-            match self.write_batches(&endpoint, next_bytes).await? {
-                Some(reply) if is_unavailable(&reply) => {
-                    Err(SurvivalError::Untested(format!("Redis cannot be filled: {reply}")))
+                let next_bytes = step_bytes.min(target_bytes - info.data_bytes());
+                match self.write_batches(&endpoint, next_bytes).await? {
+                    Some(reply) if is_unavailable(&reply) => {
+                        Err(SurvivalError::Untested(format!("Redis cannot be filled: {reply}")))
+                    }
+                    // The next poll shows whether Redis has evicted keys first.
+                    Some(reply) if reply.starts_with("OOM") => {
+                        oom_reply = Some(reply);
+                        Ok(None)
+                    }
+                    Some(reply) if !reply.starts_with("LOADING") => {
+                        Ok(Some(FillOutcome::Refused(reply)))
+                    }
+                    _ => Ok(None),
                 }
-                // The next poll shows whether Redis has evicted keys first.
-                Some(reply) if reply.starts_with("OOM") => {
-                    oom_reply = Some(reply);
-                    Ok(None)
-                }
-                Some(reply) if !reply.starts_with("LOADING") => {
-                    Ok(Some(FillOutcome::Refused(reply)))
-                }
-                _ => Ok(None),
-            }
-        });
+            });
         Ok(filling.await?.unwrap_or(FillOutcome::Ended))
     }
 
@@ -233,7 +234,7 @@ impl SurvivalRun {
 
     /// Adds about `bytes` of data. Returns an error with which Redis refused a write, if any.
     async fn write_batches(&self, endpoint: &Endpoint, bytes: u64) -> Result<Option<String>> {
-        let first = self.batches.get();
+        let first = self.filled_batches.get();
         let batches = first..first + bytes.div_ceil(BATCH_BYTES);
         let only_count = false;
         let tally =
@@ -246,7 +247,7 @@ impl SurvivalRun {
 
     /// Deletes the last keys, so that a full Redis accepts writes again.
     pub(in crate::survival) async fn make_room(&self, master: &Member) -> Result {
-        let batches = self.batches.get();
+        let batches = self.filled_batches.get();
         let endpoint = self.deployment.endpoint(master)?;
         let freed_batches = scale(batches, FREED_PERCENT, 100).max(MIN_FREED_BATCHES);
         let kept_batches = batches.saturating_sub(freed_batches);
@@ -283,7 +284,7 @@ impl SurvivalRun {
         let mut started: Option<SaveStart> = None;
         let mut overwritten = 0;
 
-        self.while_it_runs(master, "Redis to save", async |_, info| {
+        self.poll_process_until(master, "Redis to save", async |_, info| {
             let children_cpu_ms = info.cpu_ms("_children");
             // The first polls start the save. The later ones wait for its end.
             let Some(start) = started else {
@@ -315,7 +316,7 @@ impl SurvivalRun {
             if overwrites && due_writes > overwritten {
                 self.overwrite_batches(&endpoint, overwritten..due_writes).await?;
                 overwritten = due_writes;
-                self.measure(|capacity| capacity.writes_during_save = Some(overwritten));
+                self.update_capacity(|capacity| capacity.writes_during_save = Some(overwritten));
             }
             Ok(None)
         })
@@ -354,7 +355,7 @@ impl SurvivalRun {
 
     /// Returns how many of the filled keys this master lacks.
     pub(super) async fn missing_keys(&self, master: &Member) -> Result<u64> {
-        let batches = self.batches.get();
+        let batches = self.filled_batches.get();
         if batches == 0 {
             return Ok(0);
         }

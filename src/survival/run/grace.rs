@@ -65,7 +65,7 @@ impl PodSighting {
     /// suggests otherwise.
     ///
     /// `fault_ms` is when the fault began, and `gone_ms` is when the pod was found to be gone.
-    fn overdue(self, fault_ms: u64, gone_ms: u64) -> Option<Vec<(String, String)>> {
+    fn overdue_containers(self, fault_ms: u64, gone_ms: u64) -> Option<Vec<(String, String)>> {
         let earliest_deletion_ms = self.serving_ms.max(fault_ms);
         let longest_possible_termination =
             Duration::from_millis(gone_ms.saturating_sub(earliest_deletion_ms));
@@ -100,7 +100,7 @@ impl SurvivalRun {
     /// Adds to the latest fault the pods that have gone since the last poll and took their whole
     /// grace period.
     pub(super) fn record_overdue(&self, view: &HealthView) {
-        let mut sightings = self.sightings.borrow_mut();
+        let mut sightings = self.pod_sightings.borrow_mut();
         for member in &view.members {
             let pod = self.deployment.pod(member);
             let sighting = sightings.entry(member.uid.clone()).or_insert_with(|| PodSighting {
@@ -125,7 +125,9 @@ impl SurvivalRun {
 
         for sighting in gone.into_values() {
             self.update_fault(|fault| {
-                if let Some(containers) = sighting.overdue(fault.at_ms, self.deployment.now_ms()) {
+                if let Some(containers) =
+                    sighting.overdue_containers(fault.at_ms, self.deployment.now_ms())
+                {
                     fault.outlived_grace = true;
                     fault.overdue.extend(containers);
                 }
@@ -164,7 +166,7 @@ mod tests {
             );
         }
         let names = sighting
-            .overdue(0, gone_s * 1000)
+            .overdue_containers(0, gone_s * 1000)
             .map(|all| all.into_iter().map(|(_, name)| name).collect::<Vec<_>>().join(" "));
         assert_eq!(names.as_deref(), expected);
     }

@@ -78,7 +78,11 @@ fn reaches_namespace(server: &roles::Server, namespace: &str) -> bool {
 }
 
 /// Returns why the event cannot happen to this Redis, if the manifests alone show that.
-pub(crate) fn unmet_need(roles: &Roles, redis: &roles::Redis, event: Event) -> Option<String> {
+pub(crate) fn why_event_cannot_happen(
+    roles: &Roles,
+    redis: &roles::Redis,
+    event: Event,
+) -> Option<String> {
     let is_single =
         redis.server.replicas.is_some_and(|pods| pods <= 1) && peers(roles, redis).len() == 1;
     if is_single && event.spec().needs.has_several_pods() {
@@ -115,7 +119,7 @@ fn new_server(plan: &SurvivalPlan, role: &roles::Server, is_sentinel: bool) -> D
         is_sentinel,
         access,
         serves_when_unhealthy,
-        left_out: without_image.map(|missing| missing.container.clone()).collect(),
+        containers_without_image: without_image.map(|missing| missing.container.clone()).collect(),
     }
 }
 
@@ -178,8 +182,8 @@ impl SurvivalPlan {
 pub(super) fn timeouts(plan: &SurvivalPlan) -> Timeouts {
     let mut timeouts = Timeouts {
         // The margin for the target's own delays is a quarter of its time to start a pod.
-        slack: plan.start_timeout.as_secs() * 1000 / 4,
-        operator: plan.operator_failover_ms(),
+        margin_ms: plan.start_timeout.as_secs() * 1000 / 4,
+        operator_failover_ms: plan.operator_failover_ms(),
         ..Timeouts::default()
     };
 
@@ -196,12 +200,12 @@ pub(super) fn timeouts(plan: &SurvivalPlan) -> Timeouts {
         let min_ready_s = workload.object.json["spec"]["minReadySeconds"].as_u64().unwrap_or(0);
         for container in pod.containers.iter().chain(pod.init_containers.iter().flatten()) {
             let probes_ms = (seconds_until_ready(container) + min_ready_s).saturating_mul(1000);
-            timeouts.probes = timeouts.probes.max(probes_ms);
+            timeouts.probes_ms = timeouts.probes_ms.max(probes_ms);
         }
 
         let grace_s =
             pod.termination_grace_period_seconds.map_or(DEFAULT_GRACE_S, i64::unsigned_abs);
-        timeouts.grace = timeouts.grace.max(grace_s.min(MAX_GRACE_S) * 1000);
+        timeouts.grace_period_ms = timeouts.grace_period_ms.max(grace_s.min(MAX_GRACE_S) * 1000);
     }
     timeouts
 }
@@ -224,7 +228,7 @@ impl SurvivalRun {
     /// Reads how many pods each workload asks for, and which workloads follow a replica. The count
     /// comes from the live object, because an earlier step may have scaled it.
     pub(super) async fn expect_pods(&mut self) -> Result {
-        self.expected.chained = self.plan.roles.chained_replicas();
+        self.expected.chained_replicas = self.plan.roles.chained_replicas();
         self.expected.pods.clear();
 
         for server in &self.deployment.servers {
@@ -273,7 +277,7 @@ impl SurvivalRun {
             self.deployment.servers.iter().any(|server| server.role.id == *id)
         };
         self.plan
-            .represented
+            .sharing_result
             .iter()
             .filter(|id| !has_joined(id))
             .map(|id| id.workload.to_string())
@@ -291,7 +295,7 @@ impl SurvivalRun {
         }
 
         let substitute = servers.iter().position(|server| {
-            self.plan.represented.contains(&server.role.id) && runs_master(server, &view)
+            self.plan.sharing_result.contains(&server.role.id) && runs_master(server, &view)
         });
         if let Some(index) = substitute {
             servers.swap(0, index);
@@ -372,10 +376,10 @@ impl SurvivalRun {
         if view.topology() == RedisTopology::Sentinel {
             let master_names: BTreeSet<String> = view
                 .monitors()
-                .filter(|(_, monitor)| view.members.iter().any(|member| monitor.names(member)))
+                .filter(|(_, monitor)| view.members.iter().any(|member| monitor.points_to(member)))
                 .map(|(_, monitor)| monitor.name.clone())
                 .collect();
-            self.deployment.monitored = master_names.into_iter().collect();
+            self.deployment.monitored_names = master_names.into_iter().collect();
         }
 
         self.deployment.servers = group;
@@ -453,7 +457,7 @@ fn knows_node(redis: &RedisStatus, peer: &RedisStatus) -> bool {
 fn monitors(server: &DeployedServer, other: &DeployedServer, view: &HealthView) -> bool {
     view.monitors().filter(|(member, _)| server.runs(member)).any(|(_, monitor)| {
         is_host_of(&monitor.host, other, view)
-            || members_of(other, view).any(|member| monitor.names(member))
+            || members_of(other, view).any(|member| monitor.points_to(member))
     })
 }
 

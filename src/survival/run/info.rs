@@ -18,7 +18,7 @@ use crate::{
 use std::time::Duration;
 
 /// The timeouts for `INFO`. Redis answers late while it forks or grows its hash table.
-const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 5000 };
+const INFO_LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 5000 };
 /// The timeout for one step of an event, such as filling or saving. No step takes longer with a
 /// data set within the budget.
 const TIMEOUT_MS: u64 = 600_000;
@@ -75,14 +75,18 @@ impl InfoReply {
 
 impl SurvivalRun {
     /// Reads or changes the event's measurements.
-    pub(in crate::survival) fn measure<T>(&self, update: impl FnOnce(&mut Capacity) -> T) -> T {
+    pub(in crate::survival) fn update_capacity<T>(
+        &self,
+        update: impl FnOnce(&mut Capacity) -> T,
+    ) -> T {
         update(self.observation.borrow_mut().capacity.get_or_insert_default())
     }
 
     /// Returns the member's `INFO`, or `None` if it does not answer.
     pub(in crate::survival) async fn info(&self, member: &Member) -> Result<Option<InfoReply>> {
         let endpoint = self.deployment.endpoint(member)?;
-        let reply = self.deployment.client.command_within(&endpoint, &["INFO"], LIMITS).await?;
+        let reply =
+            self.deployment.client.command_within(&endpoint, &["INFO"], INFO_LIMITS).await?;
         Ok(reply.text().map(InfoReply))
     }
 
@@ -122,7 +126,7 @@ impl SurvivalRun {
     }
 
     /// Changes a setting with `CONFIG SET`, so that a sample can stand in for the full data set.
-    pub(in crate::survival) async fn configure(
+    pub(in crate::survival) async fn set_config(
         &self,
         member: &Member,
         name: &str,
@@ -145,7 +149,7 @@ impl SurvivalRun {
     /// latest poll saw it, and its `INFO`. `awaited` describes the wait in messages.
     ///
     /// Returns `None`, and records the container's exit, if the process ends first.
-    pub(in crate::survival) async fn while_it_runs<T>(
+    pub(in crate::survival) async fn poll_process_until<T>(
         &self,
         member: &Member,
         awaited: &str,
@@ -159,7 +163,7 @@ impl SurvivalRun {
             });
             let Some(current) = polled.filter(|polled| !polled.is_restart_of(member)) else {
                 let exit = polled.and_then(|restarted| restarted.last_exit.clone());
-                self.measure(|capacity| capacity.exit = exit);
+                self.update_capacity(|capacity| capacity.exit = exit);
                 return Ok(Poll::Ready(None));
             };
 
@@ -181,7 +185,7 @@ impl SurvivalRun {
             // Polls slow down while this text stays the same. The size keeps them frequent while
             // the data grows.
             let data_mib = info.map_or(0, |info| info.data_bytes() >> 20);
-            Ok(self.awaiting(format!("{awaited} ({data_mib} MiB)"), until_ms))
+            Ok(self.keep_waiting(format!("{awaited} ({data_mib} MiB)"), until_ms))
         })
         .await
     }

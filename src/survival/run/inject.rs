@@ -25,10 +25,10 @@ use std::{
 };
 
 /// The timeouts for a `PING` that checks a link. A Redis within reach answers in milliseconds.
-const PING: Limits = Limits { connect_ms: 1000, answer_ms: 1000 };
+const PING_LIMITS: Limits = Limits { connect_ms: 1000, answer_ms: 1000 };
 /// How long the drain of a single pod may be blocked. A disruption budget lets the next pod go once
 /// another one is ready, and a single pod has no other to wait for.
-const SINGLE_POD_DRAIN: Duration = Duration::from_secs(10);
+const SINGLE_POD_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The servers that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,11 +110,11 @@ pub(super) enum LastingFault {
         witness: Option<Box<LinkCheck>>,
     },
     /// The node of this name is cordoned.
-    Cordoned(String),
+    NodeCordoned(String),
     /// The node of this name is stopped.
-    Stopped(String),
+    NodeStopped(String),
     /// Pods are stopped and kept from coming back.
-    Away(RestartBarrier),
+    KeptStopped(RestartBarrier),
 }
 
 /// The means by which stopped pods are kept from coming back.
@@ -195,7 +195,7 @@ impl SurvivalRun {
         let view = self.poll().await?;
         let before_event = !self.has_faults();
         self.logs.follow(&self.deployment, &view, before_event).await;
-        self.start_observing(&view).await?;
+        self.start_recording_roles(&view).await?;
 
         let mut observation = self.observation.borrow_mut();
         observation.after = None;
@@ -247,7 +247,8 @@ impl SurvivalRun {
             RedisFaultKind::Disconnect => self.disconnect(first_victim).await,
             RedisFaultKind::DrainNode => {
                 let is_single = self.view().members.len() == 1;
-                let timeout = if is_single { SINGLE_POD_DRAIN } else { fault::DRAIN_TIMEOUT };
+                let timeout =
+                    if is_single { SINGLE_POD_DRAIN_TIMEOUT } else { fault::DRAIN_TIMEOUT };
                 self.drain(first_victim, timeout).await
             }
             RedisFaultKind::LoseNode => self.stop_node(first_victim, "is lost").await,
@@ -274,8 +275,9 @@ impl SurvivalRun {
         for victim in victims {
             let grace = fault::grace_period(&self.deployment.pod(victim).json);
             let container = self.deployment.container(victim);
-            let outlived_grace =
-                self.during(fault::terminate_container(self.target(), &container, grace)).await?;
+            let outlived_grace = self
+                .poll_during(fault::terminate_container(self.target(), &container, grace))
+                .await?;
 
             if outlived_grace {
                 self.update_fault(|fault| {
@@ -283,7 +285,7 @@ impl SurvivalRun {
                     fault.overdue.push((container.pod, container.container));
                 });
             }
-            self.deployment.ended.borrow_mut().push(victim.clone());
+            self.deployment.ended_by_faults.borrow_mut().push(victim.clone());
         }
         Ok(())
     }
@@ -291,8 +293,8 @@ impl SurvivalRun {
     /// Drains the victim's node. `limit` is how long a disruption budget may block an eviction.
     pub(crate) async fn drain(&self, victim: &Member, limit: Duration) -> Result {
         let members = self.begin_node_fault(victim, "is drained").await?;
-        self.add_lasting_fault(&members, LastingFault::Cordoned(victim.node.clone()));
-        self.during(fault::drain_node(self.target(), &victim.node, limit)).await
+        self.add_lasting_fault(&members, LastingFault::NodeCordoned(victim.node.clone()));
+        self.poll_during(fault::drain_node(self.target(), &victim.node, limit)).await
     }
 
     /// Stops the victim's node. `verb` describes the fault in reports: `is lost`.
@@ -301,8 +303,8 @@ impl SurvivalRun {
         let pods = members.iter().map(|member| member.pod.clone());
         self.tracker.borrow_mut().pods_on_stopped_nodes.extend(pods);
 
-        self.add_lasting_fault(&members, LastingFault::Stopped(victim.node.clone()));
-        self.during(fault::lose_node(self.target(), &victim.node, NODE_MONITOR_TIMEOUT)).await
+        self.add_lasting_fault(&members, LastingFault::NodeStopped(victim.node.clone()));
+        self.poll_during(fault::lose_node(self.target(), &victim.node, NODE_MONITOR_TIMEOUT)).await
     }
 
     /// Records a fault of the victim's node, and returns the members that run there.
@@ -376,10 +378,10 @@ impl SurvivalRun {
                 // On a cluster the links are cut one node after the other. The fault counts from
                 // the time when all are cut.
                 let cutting = fault::cut_off(self.target(), &links, loss, || self.ping(witness));
-                let all_cut_at = self.during(cutting).await?;
-                self.tracker.borrow_mut().injected = Some(all_cut_at);
+                let all_cut_at = self.poll_during(cutting).await?;
+                self.tracker.borrow_mut().injected_at = Some(all_cut_at);
             }
-            None => self.during(self.target().cut(&links, loss)).await?,
+            None => self.poll_during(self.target().cut(&links, loss)).await?,
         }
 
         self.add_lasting_fault(
@@ -395,8 +397,9 @@ impl SurvivalRun {
         }
 
         let began = Instant::now();
-        let reply = self.deployment.client.command_within(&witness.to, &["PING"], PING).await?;
-        let is_silent = began.elapsed() >= Duration::from_millis(PING.answer_ms)
+        let reply =
+            self.deployment.client.command_within(&witness.to, &["PING"], PING_LIMITS).await?;
+        let is_silent = began.elapsed() >= Duration::from_millis(PING_LIMITS.answer_ms)
             && !matches!(reply.answer, Answer::Value(_));
         Ok(if is_silent {
             Canary::Lost(reply.to_string())
@@ -480,16 +483,19 @@ impl SurvivalRun {
                 Err(error) => return Err(error.into()),
             },
             LastingFault::Cut { links, loss, witness: Some(witness) } => {
-                self.during(fault::reconnect(target, &links, loss, || self.ping(&witness))).await?;
+                self.poll_during(fault::reconnect(target, &links, loss, || self.ping(&witness)))
+                    .await?;
             }
             LastingFault::Cut { links, witness: None, .. } => {
-                self.during(target.heal(&links)).await?;
+                self.poll_during(target.heal(&links)).await?;
             }
-            LastingFault::Cordoned(node) => fault::uncordon_node(target, &node).await?,
-            LastingFault::Stopped(node) => {
-                self.during(fault::return_node(target, &node, NODE_MONITOR_TIMEOUT)).await?;
+            LastingFault::NodeCordoned(node) => fault::uncordon_node(target, &node).await?,
+            LastingFault::NodeStopped(node) => {
+                self.poll_during(fault::return_node(target, &node, NODE_MONITOR_TIMEOUT)).await?;
             }
-            LastingFault::Away(barrier) => Box::pin(self.lift_barrier(victims, barrier)).await?,
+            LastingFault::KeptStopped(barrier) => {
+                Box::pin(self.lift_barrier(victims, barrier)).await?
+            }
         }
         Ok(())
     }

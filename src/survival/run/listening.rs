@@ -14,7 +14,7 @@ use crate::{
     survival::{
         Event, Result,
         check::listening::STEADY_MS,
-        deployment::LIMITS,
+        deployment::POLL_TIMEOUTS,
         fault::key_of,
         listening::{
             BLOCKING_POPS, ClientListEntry, ListeningLevel, ListeningRecord, ListeningSample,
@@ -32,11 +32,11 @@ use std::{
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a worker may take to listen, from its start or from the recovery of Redis.
-const LISTEN_MS: u64 = 30_000;
+const LISTEN_TIMEOUT_MS: u64 = 30_000;
 /// How long a worker may take to listen if it is visibly still starting.
-const SLOW_START_MS: u64 = 50_000;
+const SLOW_START_TIMEOUT_MS: u64 = 50_000;
 /// The kubelet's longest back-off.
-const BACK_OFF_MS: u64 = 300_000;
+const MAX_BACK_OFF_MS: u64 = 300_000;
 /// After the recovery of Redis, a restart of a worker starts its timeout again, up to this many
 /// times.
 const RESTARTS_WITH_FULL_TIME: usize = 2;
@@ -94,7 +94,7 @@ impl ListeningWorkload {
         let started_ms = last_unready.map_or(0, |sample| sample.at_ms.min(self.startup_ms));
 
         let is_slow = self.before.last().is_some_and(is_still_starting);
-        let wait_ms = if is_slow { SLOW_START_MS } else { LISTEN_MS };
+        let wait_ms = if is_slow { SLOW_START_TIMEOUT_MS } else { LISTEN_TIMEOUT_MS };
         started_ms + wait_ms
     }
 
@@ -112,7 +112,7 @@ impl ListeningWorkload {
         let is_backing_off =
             self.after.last().is_some_and(|sample| sample.pods == SlowestPodState::BackingOff);
         if is_backing_off && restarts_ms.len() < RESTARTS_WITH_FULL_TIME {
-            return wait_ms + self.liveness_ms + BACK_OFF_MS;
+            return wait_ms + self.liveness_ms + MAX_BACK_OFF_MS;
         }
 
         let counted_from_ms = restarts_ms.last().copied().unwrap_or(self.liveness_ms);
@@ -176,7 +176,7 @@ impl ListeningWorkload {
             at_ms,
             level,
             connections: connections.len(),
-            popped_s: consumers.iter().filter_map(|consumer| consumer.popped_s).min(),
+            popped_s: consumers.iter().filter_map(|consumer| consumer.seconds_since_pop).min(),
             restarts: statuses().map(|status| status.restarts).sum(),
             pods: pods.iter().map(|pod| pod_state(pod, &connections)).min().unwrap_or_default(),
         }
@@ -185,7 +185,7 @@ impl ListeningWorkload {
 
 /// Returns a number from a manifest, or `default`. The cap keeps later arithmetic from overflowing.
 fn number_or(value: &Value, default: u64) -> u64 {
-    value.as_u64().unwrap_or(default).min(BACK_OFF_MS)
+    value.as_u64().unwrap_or(default).min(MAX_BACK_OFF_MS)
 }
 
 /// Returns how long the slowest probe of this kind takes to fail, plus `extra_s`. Returns 0 if no
@@ -193,7 +193,7 @@ fn number_or(value: &Value, default: u64) -> u64 {
 fn probe_failure_ms(workload: &Workload<'_>, probe_field: &str, extra_s: u64) -> u64 {
     let probes = workload.containers().filter_map(|container| container.json.get(probe_field));
     let Some(slowest_s) = probes.map(seconds_until_failure).max() else { return 0 };
-    ((slowest_s + extra_s) * 1000).min(BACK_OFF_MS)
+    ((slowest_s + extra_s) * 1000).min(MAX_BACK_OFF_MS)
 }
 
 /// Returns how long a probe takes to fail, with Kubernetes' defaults for the fields it lacks.
@@ -268,7 +268,7 @@ impl SurvivalRun {
         .await;
         result?;
 
-        let stats = self.ask_all(&["INFO", "commandstats"]).await?.unwrap_or_default();
+        let stats = self.send_to_every_redis(&["INFO", "commandstats"]).await?.unwrap_or_default();
         listening.served_pops =
             BLOCKING_POPS.iter().any(|command| stats.contains(&format!("cmdstat_{command}:")));
         self.record_listening(listening).await
@@ -286,7 +286,7 @@ impl SurvivalRun {
         // A worker needs longer after a node is lost, because only a timeout or a keepalive ends
         // its old connection.
         let is_node_lost = self.observation.borrow().event == Some(Event::NodeLost);
-        let wait_ms = if is_node_lost { 2 * LISTEN_MS } else { LISTEN_MS };
+        let wait_ms = if is_node_lost { 2 * LISTEN_TIMEOUT_MS } else { LISTEN_TIMEOUT_MS };
         let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
         let deadline_of = |listener: &ListeningWorkload| {
             limit_ms.unwrap_or_else(|| listener.recovery_deadline(wait_ms)) + STEADY_MS
@@ -297,7 +297,8 @@ impl SurvivalRun {
             self.sample_listeners(&mut listening.workloads, began_ms, SamplingPhase::AfterFault)
                 .await?;
             let undecided = listening.workloads.iter().filter(|listener| {
-                listening.untestable(listener).is_none() && listener.final_result().is_none()
+                listening.result_if_untestable(listener).is_none()
+                    && listener.final_result().is_none()
             });
             let deadlines = undecided.map(|listener| (deadline_of(listener), listener));
             Ok(self.awaiting_last_listener("to listen again", began_ms, deadlines))
@@ -324,7 +325,7 @@ impl SurvivalRun {
         if self.deployment.now_ms() >= until_ms {
             return Poll::Ready(());
         }
-        self.awaiting(format!("{} {goal}", listener.key().name), until_ms)
+        self.keep_waiting(format!("{} {goal}", listener.key().name), until_ms)
     }
 
     /// Adds one sample to each listener. Returns an address that listens and belongs neither to a
@@ -335,7 +336,7 @@ impl SurvivalRun {
         began_ms: u64,
         phase: SamplingPhase,
     ) -> Result<Option<String>> {
-        let client_list = match self.ask_all(&["CLIENT", "LIST"]).await? {
+        let client_list = match self.send_to_every_redis(&["CLIENT", "LIST"]).await? {
             Ok(client_list) => client_list,
             Err(NoAnswer::Silent) => {
                 self.poll().await?;
@@ -379,7 +380,7 @@ impl SurvivalRun {
 
     /// Sends the command to every Redis that no lasting fault affects, and concatenates the
     /// replies. The inner error says why a Redis did not answer.
-    pub(super) async fn ask_all(
+    pub(super) async fn send_to_every_redis(
         &self,
         command: &[&str],
     ) -> Result<std::result::Result<String, NoAnswer>> {
@@ -388,7 +389,7 @@ impl SurvivalRun {
 
         for (member, _) in view.redis().filter(|(member, _)| !self.is_under_lasting_fault(member)) {
             let endpoint = self.deployment.endpoint(member)?;
-            let request = self.deployment.client.command_within(&endpoint, command, LIMITS);
+            let request = self.deployment.client.command_within(&endpoint, command, POLL_TIMEOUTS);
             // `drop` keeps this wait out of the progress display.
             let reply = wait::watched(drop, request).await?;
             match (reply.text(), reply.answer) {
@@ -407,7 +408,7 @@ impl SurvivalRun {
     /// Returns how often Redis has replied with each error code. Empty before Redis 6.2, and where
     /// `INFO` is denied.
     async fn error_counts(&self) -> Result<BTreeMap<String, u64>> {
-        let info = self.ask_all(&["INFO", "errorstats"]).await?.unwrap_or_default();
+        let info = self.send_to_every_redis(&["INFO", "errorstats"]).await?.unwrap_or_default();
         let entries =
             info.lines().filter_map(|line| line.strip_prefix("errorstat_")?.split_once(":count="));
 
@@ -465,7 +466,9 @@ impl SurvivalRun {
 
         last_distinct_lines(&lines)
             .into_iter()
-            .map(|line| self.plan.redactor.source(line).chars().take(LOG_LINE_CHARS).collect())
+            .map(|line| {
+                self.plan.redactor.redact_source(line).chars().take(LOG_LINE_CHARS).collect()
+            })
             .collect()
     }
 }

@@ -70,7 +70,7 @@ use crate::{
 pub(crate) use command_stats::CommandStats;
 pub(super) use fill::{FillOutcome, SaveKind};
 use futures::future::LocalBoxFuture;
-pub(crate) use group::{peers, unmet_need};
+pub(crate) use group::{peers, why_event_cannot_happen};
 pub(crate) use inject::{RedisFaultKind, Victim, ping_from};
 pub(crate) use scenario::WaitGoal;
 pub(crate) use setup::workloads as cluster_setups;
@@ -121,7 +121,7 @@ pub(crate) struct SurvivalPlan {
     /// The manifests are one chart or kustomization, so users cannot choose an order to apply them.
     pub(crate) is_applied_at_once: bool,
     /// The other Redis containers in the manifests that share the result of this run.
-    pub(crate) represented: Vec<roles::ContainerId>,
+    pub(crate) sharing_result: Vec<roles::ContainerId>,
     pub(crate) interventions: SharedInterventions,
 }
 
@@ -144,7 +144,7 @@ pub(crate) struct SurvivalRun {
     pub(crate) observation: RefCell<EventObservation>,
     /// The manifests that the event `upgrade` applies. After the upgrade, this holds the manifests
     /// that it rolls back to.
-    pub(crate) next: RefCell<Option<SurvivalPlan>>,
+    pub(crate) next_plan: RefCell<Option<SurvivalPlan>>,
     /// The run that continues after an upgrade.
     pub(crate) successor: RefCell<Option<Box<Self>>>,
     pub(super) timeouts: Timeouts,
@@ -160,7 +160,7 @@ pub(crate) struct SurvivalRun {
     scenario_data: Cell<Option<ClientData>>,
     /// The faults that are not healed, each with its victims.
     lasting_faults: RefCell<Vec<(Vec<Member>, LastingFault)>>,
-    pub(crate) tracker: RefCell<tracker::Tracker>,
+    pub(crate) tracker: RefCell<tracker::RunTracker>,
     /// The recording of the servers' roles that the client pod makes in the background. It is made
     /// only for a deployment with Sentinels.
     observing: RefCell<Option<Observing>>,
@@ -169,16 +169,16 @@ pub(crate) struct SurvivalRun {
     /// The result of the last poll.
     latest_view: RefCell<HealthView>,
     /// Numbers the writers, so that each has keys of its own.
-    writers: Cell<usize>,
+    started_writers: Cell<usize>,
     /// The batches of keys that filling has left in the first shard.
-    batches: Cell<u64>,
+    filled_batches: Cell<u64>,
     /// This run's share of the data budget.
     budget_share: RefCell<Option<tokio::sync::SemaphorePermit<'static>>>,
     /// When the run first saw its Redis Cluster formed.
     cluster_formed_at_ms: Cell<u64>,
     logs: FollowedLogs,
     /// When polls saw each pod, to find the pods that use up their termination grace period.
-    sightings: RefCell<grace::PodSightings>,
+    pod_sightings: RefCell<grace::PodSightings>,
     /// Detects whether this machine stalls during the run.
     heartbeat: Heartbeat,
 }
@@ -195,7 +195,7 @@ impl SurvivalRun {
             }),
             timeouts: group::timeouts(&plan),
             plan,
-            next: RefCell::default(),
+            next_plan: RefCell::default(),
             successor: RefCell::default(),
             began: SystemTime::now(),
             expected: HealthExpectations::default(),
@@ -207,12 +207,12 @@ impl SurvivalRun {
             observing: RefCell::default(),
             observed: RefCell::default(),
             latest_view: RefCell::default(),
-            writers: Cell::default(),
-            batches: Cell::default(),
+            started_writers: Cell::default(),
+            filled_batches: Cell::default(),
             budget_share: RefCell::default(),
             cluster_formed_at_ms: Cell::default(),
             logs: FollowedLogs::default(),
-            sightings: RefCell::default(),
+            pod_sightings: RefCell::default(),
             heartbeat: Heartbeat::start(),
         }
     }
@@ -227,10 +227,10 @@ impl SurvivalRun {
     ) -> Result<Self> {
         let deployment = LiveDeployment::new(target, client, group::servers(&plan));
         let mut run = Self::new(plan, deployment);
-        let mut progress = WaitProgress::at_start(&run.timeouts).within(limit);
+        let mut progress = WaitProgress::at_start(&run.timeouts).with_time_limit(limit);
         run.expect_pods().await?;
 
-        if progress.limit_ms.is_some() {
+        if progress.fixed_deadline_ms.is_some() {
             let blocks_readiness =
                 |problem: &HealthProblem| run.blocks_goal(WaitGoal::Ready, problem);
             let readiness = run.settle(&mut progress, NO_STEADY_TIME, blocks_readiness).await?;
@@ -242,20 +242,20 @@ impl SurvivalRun {
                 run.record_initial_state(readiness);
                 return Ok(run);
             }
-            progress.limit_ms = None;
+            progress.fixed_deadline_ms = None;
         }
 
         // Once the pods are up, the servers show which of them belong together.
         let is_pod_problem = |problem: &HealthProblem| problem.kind.is_pod_problem();
         let pods_up = run.settle(&mut progress, NO_STEADY_TIME, is_pod_problem).await?;
         if run.plan.operator_resource().is_none() && Box::pin(run.form_cluster(&pods_up)).await? {
-            progress.advanced_ms = run.deployment.now_ms();
+            progress.last_milestone_ms = run.deployment.now_ms();
         }
         run.drop_unrelated()?;
         run.observation.get_mut().outside_cluster = run.nodes_outside_cluster();
         run.prefer_master();
         run.expect_pods().await?;
-        run.expected.unready_replicas = run.view().has_only_master_ready();
+        run.expected.has_unready_replicas_by_design = run.view().has_only_master_ready();
 
         // Save the time that the Sentinels would need to discover the replicas.
         if run.view().topology() == RedisTopology::Sentinel {
@@ -304,7 +304,7 @@ impl SurvivalRun {
     ) -> Result {
         self.observation.borrow_mut().set_event(event);
         if let Some(reason) = self.reason_to_skip(event) {
-            self.skip(reason);
+            self.skip_event(reason);
             return Ok(());
         }
 
@@ -356,7 +356,7 @@ impl SurvivalRun {
     }
 
     /// Records that the event cannot happen to this deployment.
-    pub(super) fn skip(&self, reason: String) {
+    pub(super) fn skip_event(&self, reason: String) {
         self.observation.borrow_mut().skipped = Some(reason);
     }
 
@@ -380,7 +380,7 @@ impl SurvivalRun {
         } else {
             self.await_recovery().await?;
         }
-        self.observation.borrow_mut().skipped_until_ms = self.skipped_until_ms();
+        self.observation.borrow_mut().skipped_until_ms = self.real_time_reconnect_ms();
 
         // The first comparison is of the writes before the faults, the second of those during them.
         let (lost_earlier, mut lost) = self.read_back().await?;
@@ -392,7 +392,7 @@ impl SurvivalRun {
 
     /// Waits until the deployment is as healthy as before and stays so. Returns whether it is.
     pub(crate) async fn await_recovery(&self) -> Result<bool> {
-        self.recover(self.steady_ms()).await
+        self.await_healthy_again(self.steady_ms()).await
     }
 
     /// Adds logs and Kubernetes events to the observation. Fails if they show that the run itself
@@ -430,7 +430,7 @@ impl SurvivalRun {
     /// Waits for recovery between two steps of a scenario. Returns the first error that says the
     /// deployment did not recover or did not fail over.
     pub(crate) async fn recovery_error(&self) -> Result<Option<Symptom>> {
-        self.recover(self.timeouts.detection).await?;
+        self.await_healthy_again(self.timeouts.failure_detection_ms).await?;
 
         let symptoms = check(&self.observation.borrow()).symptoms;
         let mut errors = symptoms.into_iter().filter(|symptom| symptom.severity == Severity::Error);
@@ -441,7 +441,7 @@ impl SurvivalRun {
 
     /// Returns evidence that this machine stalled during the run, or `None` if there is none.
     pub(crate) fn stall(&self) -> Option<String> {
-        if let Some(stall) = self.heartbeat.stall() {
+        if let Some(stall) = self.heartbeat.describe_stall() {
             return Some(stall);
         }
 
@@ -462,7 +462,7 @@ impl SurvivalRun {
 
     /// Waits until the deployment is as healthy as before the event and its roles have not changed
     /// for `steady_ms`. Returns whether it is.
-    pub(super) async fn recover(&self, steady_ms: u64) -> Result<bool> {
+    pub(super) async fn await_healthy_again(&self, steady_ms: u64) -> Result<bool> {
         if let Some(recovered) = self.known_recovery_result() {
             return Ok(recovered);
         }
@@ -492,7 +492,11 @@ impl SurvivalRun {
     /// Returns how long the roles must stay the same before the deployment counts as recovered. A
     /// member notices a missing peer only after its failure timeout.
     fn steady_ms(&self) -> u64 {
-        if self.can_fail_over() { self.timeouts.detection + DETECTION_MARGIN_MS } else { 0 }
+        if self.can_fail_over() {
+            self.timeouts.failure_detection_ms + DETECTION_MARGIN_MS
+        } else {
+            0
+        }
     }
 
     /// Whether the deployment did not have this problem before the event.
@@ -517,7 +521,7 @@ impl SurvivalRun {
 
     /// Starts to track the progress after a fault.
     pub(super) fn progress(&self) -> WaitProgress {
-        WaitProgress::since(&self.latest_view.borrow(), self.deployment.now_ms())
+        WaitProgress::after_fault(&self.latest_view.borrow(), self.deployment.now_ms())
     }
 
     /// Polls until the problems that `is_relevant` selects are gone and the roles have not changed
@@ -552,11 +556,11 @@ impl SurvivalRun {
             }
 
             // Without problems, the roles must still stay the same for a while.
-            let steady_at_ms = progress.changed_ms + self.steady_window(view, steady_ms);
+            let steady_at_ms = progress.last_role_change_ms + self.steady_window(view, steady_ms);
             if problems.is_empty() && view.at_ms < steady_at_ms {
                 if !progress.is_flapping() {
                     let awaited = "the failure timeout to pass without a change of roles";
-                    return Ok(self.awaiting(awaited, steady_at_ms));
+                    return Ok(self.keep_waiting(awaited, steady_at_ms));
                 }
                 let text = format!("the roles keep changing: {view}");
                 problems.push(HealthProblem::new(ProblemKind::NoMaster, &Member::default(), text));
@@ -566,15 +570,15 @@ impl SurvivalRun {
             self.find_refused_logins(progress, view).await;
             if let Some((awaited, until_ms)) = progress.next_wait(view, &problems, &self.timeouts) {
                 polls_past_deadline = 0;
-                return Ok(self.awaiting(awaited, until_ms));
+                return Ok(self.keep_waiting(awaited, until_ms));
             }
 
             // A problem that remains must show in several polls.
             polls_past_deadline += 1;
             let may_retry =
-                polls_past_deadline < POLLS_PAST_DEADLINE && progress.limit_ms.is_none();
+                polls_past_deadline < POLLS_PAST_DEADLINE && progress.fixed_deadline_ms.is_none();
             if !problems.is_empty() && may_retry {
-                return Ok(self.awaiting("one more poll", view.at_ms));
+                return Ok(self.keep_waiting("one more poll", view.at_ms));
             }
 
             let waited_ms = view.at_ms - began_ms;
@@ -596,13 +600,13 @@ impl SurvivalRun {
 
     /// Returns the answer that makes [`Self::watch`] poll again. It names what is awaited, and
     /// until when at most.
-    pub(super) fn awaiting<T>(&self, awaited: impl Into<String>, until_ms: u64) -> Poll<T> {
+    pub(super) fn keep_waiting<T>(&self, awaited: impl Into<String>, until_ms: u64) -> Poll<T> {
         let remaining_ms = until_ms.saturating_sub(self.deployment.now_ms());
         Poll::Pending(awaited.into(), Duration::from_millis(remaining_ms))
     }
 
     /// Keeps polling while `work` runs.
-    pub(crate) async fn during<T, E: Into<SurvivalError>>(
+    pub(crate) async fn poll_during<T, E: Into<SurvivalError>>(
         &self,
         work: impl Future<Output = std::result::Result<T, E>>,
     ) -> Result<T> {
@@ -610,7 +614,7 @@ impl SurvivalRun {
         tokio::select! {
             biased;
             done = work => done.map_err(Into::into),
-            failed = wait::watched(drop, self.watch(async |_| Ok(self.awaiting("", 0)))) => failed,
+            failed = wait::watched(drop, self.watch(async |_| Ok(self.keep_waiting("", 0)))) => failed,
         }
     }
 
@@ -641,7 +645,7 @@ impl SurvivalRun {
             tracker::record_poll(self, &previous, &view, began);
         }
         self.record_overdue(&view);
-        self.hold_exited_containers(&view);
+        self.mark_exited_containers_stopped(&view);
         if self.has_faults() {
             self.record_view_if_changed(&view);
         }

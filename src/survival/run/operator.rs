@@ -39,7 +39,7 @@ impl SurvivalPlan {
 
     /// Returns the custom resource for which the server's workload was made.
     fn resource_of(&self, server: &Server) -> Option<ObjectKey> {
-        self.set.get(&server.id.workload)?.made_for()
+        self.set.get(&server.id.workload)?.owning_custom_resource()
     }
 
     /// Returns the servers of the custom resource, and the Sentinels of another resource that names
@@ -98,14 +98,14 @@ impl SurvivalRun {
         &self,
         services: Vec<ServicePort>,
     ) -> Result<Option<ServicePort>> {
-        let until_ms = self.deployment.now_ms() + self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + self.timeouts.margin_ms;
 
         self.watch(async |view| {
             let mut view = view.clone();
             let mut services_without_pods = Vec::new();
             for service in services.iter().filter(|service| !service.headless) {
                 self.mark_selected(&service.key, &mut view).await?;
-                let selects_only_master = view.misselected().is_none();
+                let selects_only_master = view.wrongly_selected_member().is_none();
                 if selects_only_master {
                     return Ok(Poll::Ready(Some(service.clone())));
                 }
@@ -115,7 +115,7 @@ impl SurvivalRun {
             }
 
             if !services_without_pods.is_empty() && view.at_ms < until_ms {
-                return Ok(self.awaiting("the operator to label the master", until_ms));
+                return Ok(self.keep_waiting("the operator to label the master", until_ms));
             }
 
             let for_writers = services_without_pods
@@ -129,7 +129,7 @@ impl SurvivalRun {
     /// Returns a problem if the master's Service selects a replica or leaves out the master. The
     /// writes alone do not show this, because a client keeps the connection that it has.
     pub(super) fn selection_problem(&self, view: &HealthView) -> Option<HealthProblem> {
-        let member = view.misselected()?;
+        let member = view.wrongly_selected_member()?;
         let route = self.observation.borrow().route.clone();
         let text = format!("{route} {}", member.describe_misselection());
         Some(HealthProblem::new(ProblemKind::ClientsFail, member, text))

@@ -46,7 +46,7 @@ impl SurvivalRun {
         // All scenarios that share the deployment record their restarts in `interventions`.
         let shared_interventions = Arc::clone(&self.plan.interventions);
         let mut interventions = shared_interventions.lock().await;
-        for (phase, workload) in self.failed_followers() {
+        for (phase, workload) in self.failed_replicas_and_sentinels() {
             let workload_name = workload.to_string();
             if interventions.restarted.iter().any(|earlier| earlier.workload == workload_name) {
                 continue;
@@ -104,7 +104,7 @@ impl SurvivalRun {
 
     /// Returns the workloads of replicas and Sentinels that look for another pod at their start and
     /// have failed, in the order in which they should start.
-    fn failed_followers(&self) -> Vec<(StartPhase, ObjectKey)> {
+    fn failed_replicas_and_sentinels(&self) -> Vec<(StartPhase, ObjectKey)> {
         let mut failed = Vec::new();
         // An operator decides the order itself.
         if self.plan.operator_resource().is_some() {
@@ -182,7 +182,7 @@ impl SurvivalRun {
         let is_in_earlier_phase = |problem: &HealthProblem| {
             problem.kind.is_pod_problem() && self.start_phase(&problem.workload) < phase
         };
-        let mut progress = WaitProgress::at_start(&self.timeouts).within(limit);
+        let mut progress = WaitProgress::at_start(&self.timeouts).with_time_limit(limit);
         let steady_ms = 0;
         let settled = self.settle(&mut progress, steady_ms, is_in_earlier_phase).await?;
 
@@ -199,10 +199,10 @@ impl SurvivalRun {
     /// Waits until every name server has forgotten any cached answer that a running pod's name does
     /// not exist. A lookup cannot prove this, because it asks only one of the name servers.
     pub(super) async fn await_dns(&self) -> Result {
-        let until_ms = self.deployment.now_ms() + self.timeouts.dns();
+        let until_ms = self.deployment.now_ms() + self.timeouts.dns_delay_ms();
         self.watch(async |view| {
             if view.at_ms < until_ms {
-                return Ok(self.awaiting("the DNS cache to expire", until_ms));
+                return Ok(self.keep_waiting("the DNS cache to expire", until_ms));
             }
             Ok(Poll::Ready(()))
         })
@@ -267,14 +267,14 @@ impl SurvivalRun {
     async fn await_removal(&self, name: &str, exists: impl AsyncFn() -> Result<bool>) -> Result {
         // A StatefulSet stops its pods one by one.
         let member_count = self.view().members.len().max(1) as u64;
-        let until_ms = self.deployment.now_ms() + self.timeouts.start() * member_count;
+        let until_ms = self.deployment.now_ms() + self.timeouts.pod_replacement_ms() * member_count;
 
         self.watch(async |view| {
             if !exists().await? {
                 return Ok(Poll::Ready(()));
             }
             if view.at_ms < until_ms {
-                return Ok(self.awaiting(format!("{name} to be deleted"), until_ms));
+                return Ok(self.keep_waiting(format!("{name} to be deleted"), until_ms));
             }
             Err(SurvivalError::Undecided(format!(
                 "the cluster did not delete {name} for a start in order"

@@ -22,19 +22,19 @@ use crate::{
 use std::time::{Duration, Instant};
 
 /// How long a sidecar or Job may take to give a running replica its password.
-const LOGIN_MS: u64 = 4000;
+const REPLICA_PASSWORD_DELAY_MS: u64 = 4000;
 /// A Sentinel pings each server every second, and announces itself every two.
 const MAX_SILENCE_MS: u64 = 2000;
 /// A deployment with Sentinels counts as recovered only once its roles have stayed the same for
 /// this long.
-const STEADY_MS: u64 = 6000;
+const SENTINEL_STEADY_MS: u64 = 6000;
 /// Three ticks of a Sentinel's timer, which runs ten times a second.
 const SENTINEL_TICKS: Duration = Duration::from_millis(300);
 
 impl SurvivalRun {
     /// Returns the waits that the target may skip after the fault.
     pub(super) fn skippable_waits(&self, event: Event) -> Skip {
-        if self.plan.config.real_time || event.is_on_request() {
+        if self.plan.config.real_time || event.is_opt_in() {
             return Skip::default();
         }
 
@@ -54,13 +54,14 @@ impl SurvivalRun {
         Skip {
             probe_delays: is_only_redis && event.spec().needs == EventNeeds::Any,
             back_offs: false,
-            repeated_probes: clients_bypass_services && !self.expected.unready_replicas,
+            repeated_probes: clients_bypass_services
+                && !self.expected.has_unready_replicas_by_design,
         }
     }
 
     /// Returns when clients could have connected again on a real cluster, in milliseconds since the
     /// run began. Returns `None` unless their Service waits for probes that were skipped.
-    pub(super) fn skipped_until_ms(&self) -> Option<u64> {
+    pub(super) fn real_time_reconnect_ms(&self) -> Option<u64> {
         let Some(LiveRoute::Service(service)) = &*self.route.borrow() else { return None };
         let service_object = self.plan.set.get(&service.key)?;
         if service_object.json["spec"]["publishNotReadyAddresses"] == true {
@@ -83,7 +84,7 @@ impl SurvivalRun {
         let has_heard_from_all = view.topology() == RedisTopology::Sentinel
             && view.monitors().all(|(_, monitor)| monitor.longest_silence_ms < MAX_SILENCE_MS);
         if has_heard_from_all && !self.plan.config.real_time {
-            steady_ms.min(STEADY_MS)
+            steady_ms.min(SENTINEL_STEADY_MS)
         } else {
             steady_ms
         }
@@ -140,8 +141,8 @@ impl SurvivalRun {
     /// once nothing else has happened for a while.
     pub(super) async fn find_refused_logins(&self, progress: &mut WaitProgress, view: &HealthView) {
         let quiet_since_ms =
-            progress.advanced_ms.max(progress.changed_ms).max(progress.logs_read_ms);
-        if view.at_ms < quiet_since_ms + LOGIN_MS {
+            progress.last_milestone_ms.max(progress.last_role_change_ms).max(progress.logs_read_ms);
+        if view.at_ms < quiet_since_ms + REPLICA_PASSWORD_DELAY_MS {
             return;
         }
         progress.logs_read_ms = view.at_ms;

@@ -18,18 +18,18 @@ impl SurvivalRun {
     /// that can be tested.
     pub(in crate::survival) async fn restore_backup(&self) -> Result {
         let Some(restore) = &self.plan.usage.restore else {
-            self.skip("no init container or Job restores a backup".to_owned());
+            self.skip_event("no init container or Job restores a backup".to_owned());
             return Ok(());
         };
-        if restore.converts {
-            let restoring_container = &restore.by;
-            self.skip(format!(
+        if restore.converts_snapshot {
+            let restoring_container = &restore.container_title;
+            self.skip_event(format!(
                 "{restoring_container} converts its backup, and the test has no backup to give it"
             ));
             return Ok(());
         }
         if self.view().members.len() > 1 {
-            self.skip("a restore is tested only for a single Redis".to_owned());
+            self.skip_event("a restore is tested only for a single Redis".to_owned());
             return Ok(());
         }
 

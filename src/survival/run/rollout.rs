@@ -47,7 +47,7 @@ impl SurvivalRun {
             let all_old_pods_serve = serving_count == old_members.len();
             let is_stopping_a_pod = serving_count < remaining_old.len();
             // The deadline moves on whenever a pod makes progress.
-            let until_ms = progress.advanced_ms + self.timeouts.start();
+            let until_ms = progress.last_milestone_ms + self.timeouts.pod_replacement_ms();
 
             let mut reason = if all_old_pods_serve {
                 self.multi_attach_warning(&new_members).await?
@@ -78,7 +78,7 @@ impl SurvivalRun {
                 "the rollout to replace {} more pods ({started_count} new)",
                 remaining_old.len()
             );
-            Ok(self.awaiting(awaited, until_ms))
+            Ok(self.keep_waiting(awaited, until_ms))
         })
         .await
     }

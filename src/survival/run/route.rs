@@ -16,7 +16,7 @@ use crate::{
     },
     survival::{
         Result,
-        deployment::LIMITS,
+        deployment::POLL_TIMEOUTS,
         observation::{ClientRoute, ServiceSample},
         traffic::{Answer, Endpoint, NOBODYS},
         view::{HealthView, Member, RedisTopology},
@@ -29,7 +29,7 @@ use serde_json::Value;
 
 /// The number of connections that sample one Service. If the Service leads to the master and one
 /// replica, the chance that all of them miss the replica is one in a million.
-const CONNECTIONS: usize = 20;
+const CONNECTIONS_PER_SAMPLE: usize = 20;
 
 /// The way in which the run's clients reach the master.
 pub(super) enum LiveRoute {
@@ -44,7 +44,7 @@ pub(super) enum LiveRoute {
 
 impl LiveRoute {
     /// Returns the route as the observation records it.
-    pub(super) fn recorded(&self) -> ClientRoute {
+    pub(super) fn to_client_route(&self) -> ClientRoute {
         match self {
             Self::Service(service) => ClientRoute::Service(service.key.name.clone()),
             Self::Proxy(service) => ClientRoute::Proxy(service.key.name.clone()),
@@ -93,7 +93,7 @@ impl SurvivalRun {
         let mut services = self.services_of_master().await?;
         services.retain(|service| !self.leads_to_other_redis(service));
         let mut chosen_service =
-            services.iter().find(|service| self.application_of(service).is_some());
+            services.iter().find(|service| self.application_writing_to(service).is_some());
         if chosen_service.is_none() && !has_sentinels {
             chosen_service = ServicePort::of_clients(&services);
         }
@@ -108,7 +108,8 @@ impl SurvivalRun {
         let master = self.master();
         let servers = self.plan.roles.redis.iter().map(|redis| &redis.server);
         servers.filter(|server| server.services.contains(service)).any(|server| {
-            let has_ready_replicas = server.replicas != Some(1) && !self.expected.unready_replicas;
+            let has_ready_replicas =
+                server.replicas != Some(1) && !self.expected.has_unready_replicas_by_design;
             server.id.workload.to_string() != master.workload || has_ready_replicas
         })
     }
@@ -129,7 +130,7 @@ impl SurvivalRun {
     /// clients will show that the proxy is not ready.
     async fn await_proxy(&self, proxy: &Proxy) -> Result {
         let workload = &proxy.id.workload;
-        let until_ms = self.deployment.now_ms() + self.timeouts.start();
+        let until_ms = self.deployment.now_ms() + self.timeouts.pod_replacement_ms();
 
         self.watch(async |view| {
             let pods = self.deployment.target.list("Pod", Some(&workload.namespace)).await?;
@@ -141,7 +142,7 @@ impl SurvivalRun {
             if has_ready_pod || view.at_ms > until_ms {
                 return Ok(Poll::Ready(()));
             }
-            Ok(self.awaiting(format!("{workload} to be ready"), until_ms))
+            Ok(self.keep_waiting(format!("{workload} to be ready"), until_ms))
         })
         .await
     }
@@ -196,7 +197,7 @@ impl SurvivalRun {
 
     /// Returns the workload of an application that writes to this deployment only through the
     /// Service.
-    fn application_of(&self, service: &ServicePort) -> Option<String> {
+    fn application_writing_to(&self, service: &ServicePort) -> Option<String> {
         let proxies = self.plan.roles.proxies(&ObjectIndex::new(&self.plan.set));
         let servers = &self.deployment.servers;
 
@@ -256,7 +257,7 @@ impl SurvivalRun {
             && services.iter().filter(|service| !service.headless).count() == 1;
 
         for service in services.iter().filter(|service| !is_for_readers(&service.key.name)) {
-            let application = self.application_of(service);
+            let application = self.application_writing_to(service);
             let is_only_entry = has_single_entry && !service.headless;
             if application.is_none() && !is_only_entry {
                 continue;
@@ -298,7 +299,7 @@ impl SurvivalRun {
         }
 
         if endpoints.is_empty() {
-            return vec![via_service(login, service); CONNECTIONS];
+            return vec![via_service(login, service); CONNECTIONS_PER_SAMPLE];
         }
         endpoints
     }
@@ -310,7 +311,8 @@ impl SurvivalRun {
 
         let mut read_only_count = 0;
         for endpoint in endpoints {
-            let reply = self.deployment.client.command_within(endpoint, &command, LIMITS).await?;
+            let reply =
+                self.deployment.client.command_within(endpoint, &command, POLL_TIMEOUTS).await?;
             if matches!(reply.answer, Answer::Refused(error) if error.starts_with("READONLY")) {
                 read_only_count += 1;
             }
@@ -357,7 +359,7 @@ impl SurvivalRun {
             seeds.iter().map(|seed| (seed.host.clone(), seed.port)).collect();
         // The host stays empty, because the client looks the master up at each connection.
         let login = login.at("", login.port);
-        Ok(Some(match &shard.monitor {
+        Ok(Some(match &shard.sentinel_master_name {
             Some(master_name) if uses_sentinels => {
                 login.via_sentinels(master_name, &seeds[0], addresses)
             }

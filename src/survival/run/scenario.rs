@@ -103,7 +103,7 @@ impl SurvivalRun {
         goal: WaitGoal,
         limit: Option<Duration>,
     ) -> Result<SettledState> {
-        let mut progress = self.progress().within(limit);
+        let mut progress = self.progress().with_time_limit(limit);
         let steady_ms = 0;
         self.settle(&mut progress, steady_ms, |problem| self.blocks_goal(goal, problem)).await
     }
@@ -269,14 +269,17 @@ impl SurvivalRun {
     /// If the time runs out, the result holds the remaining problem.
     pub(crate) async fn await_masters(&self, limit: Option<Duration>) -> Result<SettledState> {
         let began_ms = self.deployment.now_ms();
-        let limit_ms = WaitProgress::since(&self.view(), began_ms).within(limit).limit_ms;
+        let limit_ms = WaitProgress::after_fault(&self.view(), began_ms)
+            .with_time_limit(limit)
+            .fixed_deadline_ms;
 
         self.watch(async |view| {
-            let default_limit_ms = began_ms + self.timeouts.election(view) + self.timeouts.start();
+            let default_limit_ms =
+                began_ms + self.timeouts.takeover_ms(view) + self.timeouts.pod_replacement_ms();
             let until_ms = limit_ms.unwrap_or(default_limit_ms);
             let problem = self.master_or_client_problem(view, began_ms);
             if problem.is_some() && view.at_ms < until_ms {
-                return Ok(self.awaiting("a master that clients write to", until_ms));
+                return Ok(self.keep_waiting("a master that clients write to", until_ms));
             }
 
             Ok(Poll::Ready(SettledState {
@@ -308,11 +311,11 @@ impl SurvivalRun {
     /// Waits for sidecars that crashed at their start, as many do until Redis is up. Returns when
     /// each of them runs or crash-loops.
     pub(crate) async fn await_sidecars(&self) -> Result {
-        let until_ms = self.deployment.now_ms() + self.timeouts.start();
+        let until_ms = self.deployment.now_ms() + self.timeouts.pod_replacement_ms();
         self.watch(async |view| {
             let mut members = view.members.iter();
             if view.at_ms < until_ms && members.any(|member| self.has_starting_sidecar(member)) {
-                return Ok(self.awaiting("a sidecar to start", until_ms));
+                return Ok(self.keep_waiting("a sidecar to start", until_ms));
             }
             Ok(Poll::Ready(()))
         })
@@ -323,7 +326,9 @@ impl SurvivalRun {
     fn has_starting_sidecar(&self, member: &Member) -> bool {
         // A sidecar whose image is not available was left out of the run, and will never start.
         let is_left_out = |name: &String| {
-            self.deployment.server(member).is_ok_and(|server| server.left_out.contains(name))
+            self.deployment
+                .server(member)
+                .is_ok_and(|server| server.containers_without_image.contains(name))
         };
         let is_blocked = member.blocked_sidecar.as_ref().is_some_and(|name| !is_left_out(name));
         if !is_blocked && !member.is_unready_after_restart() {
@@ -338,7 +343,7 @@ impl SurvivalRun {
 
     /// Keeps polling for this long.
     pub(crate) async fn poll_for(&self, duration: Duration) -> Result {
-        self.during(async {
+        self.poll_during(async {
             pause(duration).await;
             Result::Ok(())
         })
@@ -347,7 +352,7 @@ impl SurvivalRun {
 
     /// Starts to record roles: the client pod asks each server for its role twenty times a second.
     /// This happens at most once per run, and only for a deployment with Sentinels.
-    pub(super) async fn start_observing(&self, view: &HealthView) -> Result {
+    pub(super) async fn start_recording_roles(&self, view: &HealthView) -> Result {
         // `observing` is the running recording, and `observed` is the result of a stopped one.
         let was_started = self.observing.borrow().is_some() || self.observed.borrow().is_some();
         if view.topology() != RedisTopology::Sentinel || was_started {
@@ -364,7 +369,7 @@ impl SurvivalRun {
             };
             if member.is_sentinel {
                 server.name = format!("Sentinel of {}", member.pod);
-                server.sentinel_of = self.shards.borrow()[0].monitor.clone();
+                server.sentinel_of = self.shards.borrow()[0].sentinel_master_name.clone();
             }
             servers.push(server);
         }
@@ -376,7 +381,7 @@ impl SurvivalRun {
 
     /// Stops recording roles, and returns the roles since the first fault. Returns `None` if they
     /// were not recorded.
-    pub(crate) async fn stop_observing(&self) -> Result<Option<traffic::Observation>> {
+    pub(crate) async fn stop_recording_roles(&self) -> Result<Option<traffic::Observation>> {
         if let Some(observing) = self.observing.take() {
             self.observed.replace(Some(observing.stop().await?));
         }

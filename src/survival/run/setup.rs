@@ -34,7 +34,7 @@ fn forms_cluster(object: &Object) -> bool {
 /// Whether the command itself forms a cluster. A call of a script whose commands are recorded too
 /// does not count, because those commands are checked one by one.
 fn is_setup_command(command: &ScriptCommand) -> bool {
-    !command.is_followed && mentions_cluster_creation(&command.words.join(" "))
+    !command.calls_recorded_script && mentions_cluster_creation(&command.words.join(" "))
 }
 
 /// Returns the workloads that form a cluster and run no server themselves.
@@ -63,7 +63,7 @@ pub(crate) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Obje
 
 /// Whether the start of any pod may form the cluster. A script that no workload mentions does not
 /// count: it is for an administrator.
-pub(super) fn may_be_in_pods(set: &ManifestSet) -> bool {
+pub(super) fn pod_start_may_form_cluster(set: &ManifestSet) -> bool {
     let workloads_json: String =
         set.workloads().map(|workload| workload.object.json.to_string()).collect();
     set.objects
@@ -81,7 +81,10 @@ fn has_used_script(object: &Object, workloads_json: &str) -> bool {
 
 /// Returns the workload whose pods run a cluster node and also create the cluster, in a script or
 /// a hook.
-pub(super) fn in_server_pods<'s>(set: &'s ManifestSet, roles: &Roles) -> Option<&'s Object> {
+pub(super) fn server_workload_forming_cluster<'s>(
+    set: &'s ManifestSet,
+    roles: &Roles,
+) -> Option<&'s Object> {
     let index = ObjectIndex::new(set);
     for workload in set.workloads() {
         let runs_cluster_node = roles
@@ -248,7 +251,7 @@ mod tests {
         #[case] has_only_masters: bool,
     ) {
         let set = nodes(script);
-        assert_eq!(in_server_pods(&set, &Roles::of(&set)).is_some(), is_setup);
+        assert_eq!(server_workload_forming_cluster(&set, &Roles::of(&set)).is_some(), is_setup);
         assert_eq!(asks_for_masters_only(&set), has_only_masters);
     }
 

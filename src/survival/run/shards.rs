@@ -11,7 +11,7 @@
 use super::{SurvivalRun, operator, samples::SampleKey, writer::ShardWriter};
 use crate::{
     base::{
-        redact::names::{CREDENTIALS, holds},
+        redact::names::{CREDENTIALS, names_secret_of_kind},
         wait::Poll,
     },
     manifest::{Object, ObjectKey},
@@ -55,7 +55,7 @@ pub(crate) struct ClientData {
 
 impl ClientData {
     /// Plain strings, under keys that the run chooses.
-    pub(crate) const KEYS: Self = Self { kind: WorkloadKind::Strings, keys: &[] };
+    pub(crate) const STRINGS: Self = Self { kind: WorkloadKind::Strings, keys: &[] };
     pub(crate) const MIXED: Self = Self { kind: WorkloadKind::Mixed, keys: &[] };
 
     /// Returns a workload that writes this data to the shard. `infix` keeps the keys of several
@@ -80,7 +80,7 @@ pub(super) struct LiveShard {
     /// The last known master.
     pub(super) master: Member,
     /// The name under which Sentinels monitor the shard.
-    pub(super) monitor: Option<String>,
+    pub(super) sentinel_master_name: Option<String>,
     /// In a cluster, the slot of all keys that the run writes to the shard.
     pub(super) slot: Option<u16>,
     /// The prefix of all keys that the run writes to the shard.
@@ -113,14 +113,15 @@ impl SurvivalRun {
             let live_shard = self.new_live_shard(view, master, redis)?;
             let record = self.describe_shard(master).await?;
 
-            self.timeouts.detection = if live_shard.slot.is_some() {
+            self.timeouts.failure_detection_ms = if live_shard.slot.is_some() {
                 numeric_setting(&record, "cluster-node-timeout")
                     .unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS)
             } else {
                 self.master_down_after_ms(view)
             };
             let repl_timeout = numeric_setting(&record, "repl-timeout");
-            self.timeouts.replication = repl_timeout.unwrap_or(DEFAULT_REPL_TIMEOUT_SECONDS) * 1000;
+            self.timeouts.repl_timeout_ms =
+                repl_timeout.unwrap_or(DEFAULT_REPL_TIMEOUT_SECONDS) * 1000;
 
             self.shards.get_mut().push(live_shard);
             self.observation.get_mut().shards.push(record);
@@ -158,11 +159,11 @@ impl SurvivalRun {
 
         let monitor = view
             .monitors()
-            .find(|(_, monitor)| monitor.names(master))
+            .find(|(_, monitor)| monitor.points_to(master))
             .map(|(_, monitor)| monitor.name.clone());
         Ok(LiveShard {
             master: master.clone(),
-            monitor,
+            sentinel_master_name: monitor,
             slot,
             prefix,
             is_restricted: slot.is_some() || !acl_prefix.is_empty(),
@@ -238,7 +239,7 @@ impl SurvivalRun {
         let reply = self.deployment.client.command(endpoint, &["CONFIG", "GET", "*"]).await?;
         let mut config = replies::pairs(replies::items(&reply));
         for (name, value) in &mut config {
-            let is_credential = holds(name, CREDENTIALS);
+            let is_credential = names_secret_of_kind(name, CREDENTIALS);
             if is_credential && !value.is_empty() {
                 self.plan.redactor.secret(value.as_bytes());
                 *value = "set".into();
@@ -340,9 +341,9 @@ impl SurvivalRun {
             return view.master(shard.slot);
         }
 
-        let has_several_sentinel_masters = self.deployment.monitored.len() > 1;
+        let has_several_sentinel_masters = self.deployment.monitored_names.len() > 1;
         if has_several_sentinel_masters
-            && let Some(name) = &shard.monitor
+            && let Some(name) = &shard.sentinel_master_name
             && let Some(master) = master_named_by_sentinels(view, name)
         {
             return Some(master);
@@ -428,7 +429,7 @@ impl SurvivalRun {
 
     /// Waits until the master has passed its writes on to its append-only file and its replicas.
     async fn await_writes_stored(&self, master: &Member, endpoint: &Endpoint) -> Result {
-        let until_ms = self.deployment.now_ms() + 2 * self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + 2 * self.timeouts.margin_ms;
         // The replication offset of the master at the first poll that shows the master.
         let mut written_offset = None;
 
@@ -452,7 +453,10 @@ impl SurvivalRun {
                     master.pod
                 )));
             }
-            Ok(self.awaiting("the writes to reach the replicas and the append-only file", until_ms))
+            Ok(self.keep_waiting(
+                "the writes to reach the replicas and the append-only file",
+                until_ms,
+            ))
         })
         .await
     }
@@ -632,7 +636,7 @@ fn product_and_version(info: &str) -> Option<String> {
 /// with the most votes.
 fn master_named_by_sentinels<'v>(view: &'v HealthView, name: &str) -> Option<&'v Member> {
     let is_named = |member: &&Member| {
-        view.monitors().any(|(_, monitor)| monitor.name == name && monitor.names(member))
+        view.monitors().any(|(_, monitor)| monitor.name == name && monitor.points_to(member))
     };
     view.masters()
         .map(|(member, _)| member)

@@ -28,7 +28,7 @@ impl Heartbeat {
     }
 
     /// Describes the longest stall so far. Returns `None` if the machine has not stalled.
-    pub(super) fn stall(&self) -> Option<String> {
+    pub(super) fn describe_stall(&self) -> Option<String> {
         let longest_delay = *self.0.borrow();
         if longest_delay < STALL_THRESHOLD {
             return None;

@@ -111,9 +111,10 @@ impl SurvivalRun {
                 StopMode::Kill => None,
                 StopMode::Terminate => Some(fault::grace_period(&self.deployment.pod(victim).json)),
             };
-            self.hold_container(&container);
-            let has_outlived_grace =
-                self.during(fault::stop_container(self.target(), &container, grace_period)).await?;
+            self.mark_container_stopped(&container);
+            let has_outlived_grace = self
+                .poll_during(fault::stop_container(self.target(), &container, grace_period))
+                .await?;
             self.update_fault(|fault| fault.outlived_grace |= has_outlived_grace);
         }
         Ok(true)
@@ -152,14 +153,15 @@ impl SurvivalRun {
     /// This models the `docker compose up` that follows an event that ends a container.
     pub(super) async fn order_restarts(&self, members: &[Member]) -> Result {
         for member in members.iter().filter(|member| self.compose_service_of(member).is_some()) {
-            fault::order_restart(self.target(), &self.deployment.container(member)).await?;
+            fault::restart_after_next_exit(self.target(), &self.deployment.container(member))
+                .await?;
         }
         Ok(())
     }
 
     /// Counts each Compose container that has exited and stays stopped as under the fault
     /// `stopped`, if another server can take over.
-    pub(super) fn hold_exited_containers(&self, view: &HealthView) {
+    pub(super) fn mark_exited_containers_stopped(&self, view: &HealthView) {
         if !self.has_faults() || !self.can_fail_over() {
             return;
         }
@@ -170,7 +172,7 @@ impl SurvivalRun {
             }
             let pod = self.deployment.pod(member);
             if ContainerStatus::for_container(&pod.json, &member.container).is_left_stopped() {
-                self.hold_container(&self.deployment.container(member));
+                self.mark_container_stopped(&self.deployment.container(member));
             }
         }
     }
@@ -199,7 +201,7 @@ impl SurvivalRun {
 
     /// Makes the deletion of these Compose containers act like `docker compose down` and `up`, if
     /// the target can. Does nothing for other pods.
-    pub(in crate::survival) async fn order_removal(&self, members: &[Member]) -> Result {
+    pub(in crate::survival) async fn prepare_compose_down(&self, members: &[Member]) -> Result {
         for member in members.iter().filter(|member| self.compose_service_of(member).is_some()) {
             let container = self.deployment.container(member);
             let result = self.target().order(&container, Order::Remove).await;
@@ -253,7 +255,7 @@ impl SurvivalRun {
         Some(format!(
             "after {event} Docker may give {} another address, while its peers have stored the \
              old one; set its `ipv4_address`",
-            service.subject()
+            service.report_name()
         ))
     }
 
@@ -264,7 +266,7 @@ impl SurvivalRun {
         let service = self.find_service_with_stored_address(Object::is_on_host)?;
         Some(format!(
             "{} got a new address here, whereas in Docker it keeps the address of the host",
-            service.subject()
+            service.report_name()
         ))
     }
 
@@ -317,7 +319,7 @@ impl SurvivalRun {
 
     /// Counts the servers in a stopped container as under the fault `stopped`. Returns whether the
     /// container has any servers.
-    fn hold_container(&self, container: &ContainerRef) -> bool {
+    fn mark_container_stopped(&self, container: &ContainerRef) -> bool {
         let mut members = self.view().members;
         members.retain(|member| member.pod == container.pod);
         if members.is_empty() {
@@ -329,7 +331,7 @@ impl SurvivalRun {
         }
         self.add_lasting_fault(
             &members,
-            LastingFault::Away(RestartBarrier::Container(container.clone())),
+            LastingFault::KeptStopped(RestartBarrier::Container(container.clone())),
         );
         true
     }
@@ -339,15 +341,15 @@ impl SurvivalRun {
         let target = self.target();
         match barrier {
             RestartBarrier::Container(container) => {
-                self.during(fault::start_container(target, &container, Order::Start)).await
+                self.poll_during(fault::start_container(target, &container, Order::Start)).await
             }
             RestartBarrier::Workload(None) => Ok(()),
             RestartBarrier::Workload(Some(suspension)) => {
-                self.during(fault::resume_replacement(target, &suspension)).await
+                self.poll_during(fault::resume_replacement(target, &suspension)).await
             }
             RestartBarrier::Nodes(nodes) => {
                 let uncordons = nodes.iter().map(|node| fault::uncordon_node(target, node));
-                self.during(try_join_all(uncordons)).await?;
+                self.poll_during(try_join_all(uncordons)).await?;
                 Ok(())
             }
             RestartBarrier::Frozen if self.restarts_in_place(&members[0])? => {
@@ -361,14 +363,17 @@ impl SurvivalRun {
     /// container is stopped, its servers count as under the fault `stopped`.
     pub(crate) fn record_stop(&self, container: &ContainerRef, is_stopped: bool) {
         self.lasting_faults.borrow_mut().retain(|(_, fault)| !keeps_stopped(fault, container));
-        if is_stopped && self.hold_container(container) {
+        if is_stopped && self.mark_container_stopped(container) {
             self.update_fault(|fault| fault.stops.push(container.pod.clone()));
         }
     }
 
     /// Whether any pod is still under the fault `stopped`.
     pub(crate) fn has_stopped_pods(&self) -> bool {
-        self.lasting_faults.borrow().iter().any(|(_, fault)| matches!(fault, LastingFault::Away(_)))
+        self.lasting_faults
+            .borrow()
+            .iter()
+            .any(|(_, fault)| matches!(fault, LastingFault::KeptStopped(_)))
     }
 
     /// Returns all Redis and Sentinel containers in the pods of the victims.
@@ -443,7 +448,7 @@ impl SurvivalRun {
         deletion: Deletion,
     ) -> Result {
         let stays_frozen = matches!(barrier, RestartBarrier::Frozen);
-        self.add_lasting_fault(members, LastingFault::Away(barrier));
+        self.add_lasting_fault(members, LastingFault::KeptStopped(barrier));
         if stays_frozen { Ok(()) } else { self.delete(members, deletion).await }
     }
 }
@@ -465,7 +470,7 @@ fn has_dynamic_address(service: &Object) -> bool {
 
 /// Whether the fault keeps this Compose container stopped.
 fn keeps_stopped(fault: &LastingFault, container: &ContainerRef) -> bool {
-    matches!(fault, LastingFault::Away(RestartBarrier::Container(stopped)) if stopped == container)
+    matches!(fault, LastingFault::KeptStopped(RestartBarrier::Container(stopped)) if stopped == container)
 }
 
 #[cfg(test)]

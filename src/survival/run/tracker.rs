@@ -26,7 +26,7 @@ const MAX_EFFECT_DELAY: Duration = Duration::from_secs(2);
 /// When the deployment recovered since the last fault or healing. Each [`Recovery`] tracks when one
 /// condition became true.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Health {
+pub(crate) struct RecoveryTimes {
     /// The deployment meets [`WaitGoal::Ready`].
     pub(crate) ready: Recovery,
     /// The deployment meets [`WaitGoal::Recovered`].
@@ -36,7 +36,7 @@ pub(crate) struct Health {
     /// Each shard has a ready master that answers.
     pub(crate) reachable: Recovery,
     /// When the last fault was healed.
-    pub(crate) healed: Option<Instant>,
+    pub(crate) healed_at: Option<Instant>,
 }
 
 /// A step that may or may not hit Redis.
@@ -75,11 +75,11 @@ impl WatchedAction {
 
 /// The facts that a run collects from its polls and faults, including the action that it watches.
 #[derive(Default)]
-pub(crate) struct Tracker {
-    pub(crate) health: Health,
+pub(crate) struct RunTracker {
+    pub(crate) recovery_times: RecoveryTimes,
     /// When the latest injected fault took effect. A scenario takes this value out when it records
     /// the fault.
-    pub(crate) injected: Option<Instant>,
+    pub(crate) injected_at: Option<Instant>,
     /// The pods that ran on a node when it was stopped. Their unsynced writes stayed in the page
     /// cache.
     pub(crate) pods_on_stopped_nodes: Vec<String>,
@@ -96,17 +96,18 @@ pub(crate) struct Tracker {
     action: Option<WatchedAction>,
 }
 
-impl Tracker {
+impl RunTracker {
     /// Attributes all later changes to a new injected fault, and not to an earlier action.
     pub(super) fn begin_injected_fault(&mut self) {
-        self.health = Health::default();
-        self.injected = Some(Instant::now());
+        self.recovery_times = RecoveryTimes::default();
+        self.injected_at = Some(Instant::now());
         self.action = None;
     }
 
     /// Starts to time the recovery from the healing of a fault, and stops watching any action.
     pub(crate) fn record_healing(&mut self) {
-        self.health = Health { healed: Some(Instant::now()), ..Health::default() };
+        self.recovery_times =
+            RecoveryTimes { healed_at: Some(Instant::now()), ..RecoveryTimes::default() };
         self.action = None;
     }
 
@@ -142,7 +143,7 @@ pub(crate) fn watch_action(
     may_intend_restart: bool,
 ) {
     let mut tracker = run.tracker.borrow_mut();
-    let has_recovered = tracker.health.recovered.held_since.is_some();
+    let has_recovered = tracker.recovery_times.recovered.held_since.is_some();
     let has_lasting_fault = run.has_lasting_fault();
     let is_recovering = tracker.is_disturbed() && !has_recovered;
     if is_recovering && !has_lasting_fault {
@@ -261,7 +262,7 @@ pub(super) fn record_poll(
     let has_master_ended =
         previous.masters().any(|(old, _)| has_ended(old, view) && !run.is_under_lasting_fault(old));
 
-    let health = &mut run.tracker.borrow_mut().health;
+    let health = &mut run.tracker.borrow_mut().recovery_times;
     health.ready.record(polled_at, meets(WaitGoal::Ready), has_any_process_ended);
     health.recovered.record(polled_at, meets(WaitGoal::Recovered), has_any_process_ended);
     health.writable.record(polled_at, is_writable, has_master_ended);
@@ -285,7 +286,7 @@ fn record_effect(run: &SurvivalRun, view: &HealthView, polled_at: Instant, is_he
 
     let has_victims = !action.watch.effect.pods.is_empty();
     if tracker.is_disturbed() && !was_disturbed {
-        tracker.health = Health::default();
+        tracker.recovery_times = RecoveryTimes::default();
     }
     drop(tracker);
 

@@ -34,13 +34,13 @@ impl SurvivalRun {
         let update = self.apply(&mut plan).await?;
         let mut upgrade = Upgrade {
             refused: update.refused.clone(),
-            restarted: update.restarted.clone(),
+            restarted: update.restarted_only_by_test.clone(),
             with_old_password: update.with_old_password.clone(),
             ..Upgrade::default()
         };
         if update.replaced.is_empty() {
             self.observation.borrow_mut().upgrade = Some(upgrade);
-            self.skip("the API server refuses the update".into());
+            self.skip_event("the API server refuses the update".into());
             return Ok(());
         }
         ensure_stand_ins_suffice(&self.plan, &plan)?;
@@ -54,8 +54,8 @@ impl SurvivalRun {
         new_run.inherit_observation(self, upgrade, after);
         new_run.logs = self.logs.take();
         // A rollback applies the old plan next.
-        new_run.next.replace(Some(self.plan.clone()));
-        new_run.tracker.get_mut().injected = self.tracker.borrow().injected;
+        new_run.next_plan.replace(Some(self.plan.clone()));
+        new_run.tracker.get_mut().injected_at = self.tracker.borrow().injected_at;
         self.successor.replace(Some(Box::new(new_run)));
         Ok(())
     }
@@ -92,7 +92,7 @@ impl SurvivalRun {
         for old in &previous.observation.borrow().open_logins {
             let was_proven = old.unanswered.is_none();
             if was_proven {
-                logins.retain(|new| !old.is_like(new));
+                logins.retain(|new| !old.is_same_way_in(new));
             }
         }
         Ok(logins)
@@ -141,7 +141,7 @@ impl SurvivalRun {
             return Ok(());
         }
 
-        let Some(mut old_plan) = self.next.take() else { return Ok(()) };
+        let Some(mut old_plan) = self.next_plan.take() else { return Ok(()) };
         // Pods that a stuck rollout never replaced need no rollback.
         let is_stuck = self.view().members.iter().any(|member| self.runs_old_manifests(member));
         if is_stuck || self.observation.borrow().upgrade.is_none() {
@@ -198,7 +198,9 @@ impl SurvivalRun {
         self.delete_unready_old_pods(&old_members).await?;
 
         let mut new_run = self.new_successor(plan, &old_members);
-        let settled = self.during(Box::pin(new_run.take_over(self, &old_members, update))).await?;
+        let settled = self
+            .poll_during(Box::pin(new_run.await_pod_replacement(self, &old_members, update)))
+            .await?;
         new_run.expected.masters = Some(settled.view.masters().count());
         new_run.find_shards(&settled.view).await?;
 
@@ -207,7 +209,7 @@ impl SurvivalRun {
         // This call makes each shard remember its new master. It must come before `before` is set,
         // because only until then does every pod count as a replacement of an old master.
         new_run.masters(&settled.view);
-        new_run.writers.set(self.writers.get());
+        new_run.started_writers.set(self.started_writers.get());
         new_run.scenario_data.set(self.scenario_data.get());
         new_run.observation.get_mut().before = settled;
         Ok(new_run)
@@ -235,9 +237,10 @@ impl SurvivalRun {
             heartbeat: self.heartbeat.clone(),
             ..Self::new(plan, deployment)
         };
-        new_run.timeouts.detection = self.timeouts.detection;
-        new_run.timeouts.replication = self.timeouts.replication;
-        new_run.expected.unready_replicas = self.expected.unready_replicas;
+        new_run.timeouts.failure_detection_ms = self.timeouts.failure_detection_ms;
+        new_run.timeouts.repl_timeout_ms = self.timeouts.repl_timeout_ms;
+        new_run.expected.has_unready_replicas_by_design =
+            self.expected.has_unready_replicas_by_design;
         new_run
     }
 
@@ -246,15 +249,16 @@ impl SurvivalRun {
     fn inherit_shards(&mut self, previous: &Self) {
         let new_shards = self.shards.replace(previous.shards.take());
         for shard in self.shards.get_mut() {
-            if new_shards.iter().all(|new| new.monitor != shard.monitor) {
-                shard.monitor = new_shards.first().and_then(|new| new.monitor.clone());
+            if new_shards.iter().all(|new| new.sentinel_master_name != shard.sentinel_master_name) {
+                shard.sentinel_master_name =
+                    new_shards.first().and_then(|new| new.sentinel_master_name.clone());
             }
         }
     }
 
     /// Waits until the old pods of the `previous` run are gone and the new pods have settled. If
     /// they cannot, the result holds the problems.
-    async fn take_over(
+    async fn await_pod_replacement(
         &mut self,
         previous: &Self,
         old_members: &[Member],
@@ -306,7 +310,7 @@ impl SurvivalRun {
             let workload = &previous.deployment.server(member)?.role.id.workload;
             let live_workload = self.target().get(workload).await?.unwrap_or_default();
             let is_updated_by_hand = if self.plan.operator_resource().is_some() {
-                update.restarted.contains(&member.workload)
+                update.restarted_only_by_test.contains(&member.workload)
             } else {
                 live_workload["spec"]["updateStrategy"]["type"] == "OnDelete"
             };
@@ -333,7 +337,7 @@ impl SurvivalRun {
     /// `previous` one did not have.
     async fn settle_new_pods(&mut self, previous: &Self) -> Result<SettledState> {
         let mut progress = WaitProgress::at_start(&self.timeouts);
-        progress.advanced_ms = self.deployment.now_ms();
+        progress.last_milestone_ms = self.deployment.now_ms();
         let is_new_pod_problem = |problem: &HealthProblem| {
             problem.kind.is_pod_problem() && previous.is_new_problem(problem)
         };
@@ -341,13 +345,13 @@ impl SurvivalRun {
 
         self.drop_unrelated()?;
         self.expect_pods().await?;
-        self.expected.unready_replicas = self.view().has_only_master_ready();
+        self.expected.has_unready_replicas_by_design = self.view().has_only_master_ready();
         self.settle(&mut progress, NO_STEADY_WINDOW_MS, |problem| previous.is_new_problem(problem))
             .await
     }
 
     fn runs_old_manifests(&self, member: &Member) -> bool {
-        self.deployment.outdated.contains(&member.uid)
+        self.deployment.outdated_pod_uids.contains(&member.uid)
     }
 
     /// Whether a pod of the new manifests has this problem, and the `previous` run did not have it.
@@ -371,11 +375,13 @@ impl SurvivalRun {
             let Some(live_workload) = self.target().get(workload).await? else { continue };
 
             self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
-            let until_ms = self.deployment.now_ms() + self.timeouts.start();
+            let until_ms = self.deployment.now_ms() + self.timeouts.pod_replacement_ms();
             self.watch(async |view| {
                 let has_pods = view.members.iter().any(|other| other.workload == member.workload);
                 if has_pods && view.at_ms < until_ms {
-                    return Ok(self.awaiting(format!("{workload} to release its volume"), until_ms));
+                    return Ok(
+                        self.keep_waiting(format!("{workload} to release its volume"), until_ms)
+                    );
                 }
                 Ok(Poll::Ready(()))
             })
@@ -408,7 +414,7 @@ fn ensure_stand_ins_suffice(old: &SurvivalPlan, new: &SurvivalPlan) -> Result {
     let changes_family = writer.family() != reader.family();
     let is_downgrade = newest_reader_version < newest_writer_version;
 
-    let (needed_proof, stand_in_note) = match (new.stand_in_remark(), old.stand_in_remark()) {
+    let (needed_proof, stand_in_note) = match (new.stand_in_note(), old.stand_in_note()) {
         (Some(stand_in_note), _) | (_, Some(stand_in_note)) if changes_family => {
             ("the images themselves show whether one reads the data of the other", stand_in_note)
         }
@@ -431,7 +437,7 @@ fn ensure_stand_ins_suffice(old: &SurvivalPlan, new: &SurvivalPlan) -> Result {
 impl SurvivalPlan {
     /// Returns the sentence that says which other version ran in place of the image of the Redis
     /// under test. Returns `None` if no other version ran.
-    fn stand_in_remark(&self) -> Option<&String> {
+    fn stand_in_note(&self) -> Option<&String> {
         self.applied.other_version(&self.image())
     }
 

@@ -17,22 +17,22 @@ pub(super) struct ShardWriter {
     /// The running client and the endpoint that it writes to.
     pub(super) current: Option<(Endpoint, Writing)>,
     /// The tasks that stop the earlier clients and return their ledgers.
-    pub(super) replaced: Vec<JoinHandle<std::result::Result<Ledger, TrafficError>>>,
+    pub(super) stopping_clients: Vec<JoinHandle<std::result::Result<Ledger, TrafficError>>>,
     /// The time in milliseconds at which a poll last saw a new write, and that write.
-    pub(super) last_seen: Option<(u64, Write)>,
+    pub(super) last_seen_write: Option<(u64, Write)>,
 }
 
 impl ShardWriter {
     /// Whether a client is running and its latest write, if any, was acknowledged.
     pub(super) fn is_writing(&self) -> bool {
         self.current.is_some()
-            && self.last_seen.as_ref().is_none_or(|(_, write)| write.is_acknowledged())
+            && self.last_seen_write.as_ref().is_none_or(|(_, write)| write.is_acknowledged())
     }
 
     /// Makes `next` the current client, and stops the previous client in the background.
     pub(super) fn replace(&mut self, next: Option<(Endpoint, Writing)>) {
         if let Some((_, previous)) = std::mem::replace(&mut self.current, next) {
-            self.replaced.push(tokio::spawn(previous.stop()));
+            self.stopping_clients.push(tokio::spawn(previous.stop()));
         }
     }
 
@@ -40,7 +40,7 @@ impl ShardWriter {
     pub(super) async fn stop(mut self) -> Result<Ledger> {
         // The current client keeps writing until all connections to the old pod have failed,
         // because an outage only ends with a write after its last failure.
-        let mut results = join_all(std::mem::take(&mut self.replaced)).await;
+        let mut results = join_all(std::mem::take(&mut self.stopping_clients)).await;
         if self.is_writing()
             && let Some((_, writing)) = &self.current
         {
@@ -48,7 +48,7 @@ impl ShardWriter {
             writing.settled(Limits::default().total_timeout()).await;
         }
         self.replace(None);
-        results.extend(join_all(self.replaced).await);
+        results.extend(join_all(self.stopping_clients).await);
 
         let mut merged = Ledger::default();
         for result in results {

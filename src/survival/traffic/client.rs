@@ -11,7 +11,7 @@
 use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
     agent::{
-        UNTRUSTED_CERTIFICATE, connect_failed,
+        UNTRUSTED_CERTIFICATE_PREFIX, connect_failed,
         wire::{
             Answer, Bytes, CommandOutcome, CommandRequest, Fill, HttpCall, KeySelection, Limits,
             Load, Op, Pipeline, RecordBody, RedisAddress, Reply, Tally, Value,
@@ -30,7 +30,7 @@ use std::{
 };
 
 /// The time that a busy machine and a slow stream may add to any of the agent's own limits.
-const GRACE: Duration = Duration::from_secs(10);
+const TIMEOUT_MARGIN: Duration = Duration::from_secs(10);
 /// The time limit for a whole load or fill.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(300);
 /// The number of connections that share a load.
@@ -69,7 +69,7 @@ impl Reply {
     /// fix that.
     #[must_use]
     pub fn is_distrusted(&self) -> bool {
-        matches!(&self.answer, Answer::Refused(reason) if reason.contains(UNTRUSTED_CERTIFICATE))
+        matches!(&self.answer, Answer::Refused(reason) if reason.contains(UNTRUSTED_CERTIFICATE_PREFIX))
     }
 
     /// Whether the server, or the Sentinel that was asked for it, is in protected mode and so
@@ -201,7 +201,7 @@ impl Client {
 
     /// Converts the endpoint for the agent, with the host names that apply in the client pod.
     pub(super) fn agent_address(&self, endpoint: &Endpoint) -> RedisAddress {
-        endpoint.address(&|host| self.translate_host(host))
+        endpoint.to_agent_address(&|host| self.translate_host(host))
     }
 
     /// Replaces the host in the URL with the name that it has in the client pod.
@@ -262,7 +262,7 @@ impl Client {
 
         let mut replies = Vec::new();
         loop {
-            match records.next_within(limits.total_timeout() + GRACE).await? {
+            match records.next_within(limits.total_timeout() + TIMEOUT_MARGIN).await? {
                 RecordBody::Reply(reply) => replies.push(reply),
                 RecordBody::Done if replies.len() == commands.len() => return Ok(replies),
                 other => return Err(records.unexpected(&other)),
@@ -271,13 +271,14 @@ impl Client {
     }
 
     /// Sends one command of a feature file, and returns an outcome for each of its connections.
-    pub(crate) async fn ask(
+    pub(crate) async fn send_step_command(
         &self,
         endpoint: &Endpoint,
         request: CommandRequest,
     ) -> Result<Vec<CommandOutcome>, TrafficError> {
         let connection_count = request.connections;
-        let timeout = request.limits.total_timeout() + request.limits.reply_timeout() + GRACE;
+        let timeout =
+            request.limits.total_timeout() + request.limits.reply_timeout() + TIMEOUT_MARGIN;
         let agent_op = Op::Ask { address: self.agent_address(endpoint), question: request };
         let mut records = self.link.request(format!("a command at {endpoint}"), agent_op).await?;
 
@@ -379,7 +380,7 @@ impl Client {
 
         let mut stored_keys = Vec::new();
         loop {
-            match records.next_within(limits.total_timeout() + GRACE).await? {
+            match records.next_within(limits.total_timeout() + TIMEOUT_MARGIN).await? {
                 RecordBody::Found(key) => stored_keys.push(key),
                 RecordBody::Done => return compare(ledger, stored_keys),
                 other => return Err(records.unexpected(&other)),
@@ -399,7 +400,7 @@ impl Client {
             .link
             .request(format!("holding {bytes} bytes of replies of {endpoint}"), agent_op)
             .await?;
-        match records.next_within(limits.total_timeout() * 10 + GRACE).await? {
+        match records.next_within(limits.total_timeout() * 10 + TIMEOUT_MARGIN).await? {
             RecordBody::Held { bytes: held, broke } => {
                 Ok(Holding { client: self.clone(), records, held, broke })
             }
@@ -427,7 +428,7 @@ impl Client {
         let agent_op = Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits });
         let records = self.link.request(description, agent_op).await?;
 
-        match records.single_within(limits.total_timeout() + GRACE).await {
+        match records.single_within(limits.total_timeout() + TIMEOUT_MARGIN).await {
             Ok(RecordBody::Http { status, headers, body }) => {
                 Ok(Ok(HttpAnswer { status, headers, body: body.0 }))
             }
@@ -438,9 +439,9 @@ impl Client {
     }
 
     /// Ends a request that the agent is still running.
-    pub(super) async fn stop(&self, request_id: u64) -> Result<(), TrafficError> {
+    pub(super) async fn stop_request(&self, request_id: u64) -> Result<(), TrafficError> {
         let mut records = self.link.request("stopping", Op::Stop { of: request_id }).await?;
-        records.await_done(GRACE).await
+        records.await_done(TIMEOUT_MARGIN).await
     }
 }
 
@@ -450,8 +451,8 @@ impl Holding {
     /// # Errors
     /// The agent is gone.
     pub async fn release(mut self) -> Result<(), TrafficError> {
-        self.client.stop(self.records.id).await?;
-        self.records.await_done(GRACE).await
+        self.client.stop_request(self.records.id).await?;
+        self.records.await_done(TIMEOUT_MARGIN).await
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) fn compare(ledger: &Ledger, read_back: Vec<Found>) -> Result<Comparis
 
     let mut stored_by_key: BTreeMap<(u32, String), StoredValue> =
         read_back.into_iter().map(|Found { db, key, there: value }| ((db, key), value)).collect();
-    let mut builder = new_judge(ledger);
+    let mut builder = new_builder(ledger);
 
     for ((db, key), mut writes) in writes_by_key(ledger) {
         let stored = stored_by_key
@@ -49,12 +49,12 @@ pub(super) fn compare(ledger: &Ledger, read_back: Vec<Found>) -> Result<Comparis
 }
 
 /// Returns a builder that has not counted any write yet.
-fn new_judge(ledger: &Ledger) -> ComparisonBuilder {
+fn new_builder(ledger: &Ledger) -> ComparisonBuilder {
     let incomplete_workloads = ledger.workloads.iter().filter(|planned| !planned.complete);
     ComparisonBuilder {
         result: Comparison { acknowledged: ledger.acknowledged(), ..Comparison::default() },
         incomplete_seeds: incomplete_workloads.map(|planned| planned.seed).collect(),
-        recorded: ledger.writes.iter().map(|write| (write.seed, write.number)).collect(),
+        ledger_write_ids: ledger.writes.iter().map(|write| (write.seed, write.number)).collect(),
     }
 }
 

@@ -204,7 +204,7 @@ impl Endpoint {
 
     /// Converts the endpoint to the form that the agent needs. `translate_host` maps each host name
     /// to the name that it has in the client pod.
-    pub(super) fn address(&self, translate_host: &dyn Fn(&str) -> String) -> RedisAddress {
+    pub(super) fn to_agent_address(&self, translate_host: &dyn Fn(&str) -> String) -> RedisAddress {
         let route = self.agent_route(translate_host);
         let renamed = self
             .renamed
@@ -234,7 +234,7 @@ impl Endpoint {
             let login = self.sentinel_login.as_deref().unwrap_or(&default_login);
             return Some(MasterRoute::Sentinels {
                 master: sentinels.master.clone(),
-                login: Box::new(login.address(translate_host)),
+                login: Box::new(login.to_agent_address(translate_host)),
                 at: translate_hosts(&sentinels.at, translate_host),
             });
         }
@@ -354,8 +354,11 @@ mod tests {
         let endpoint = login.via_sentinels("mymaster", &login, Vec::new());
         let json = serde_json::to_string(&endpoint).expect("JSON");
         assert!(
-            !format!("{endpoint:?} {endpoint} {:?} {json}", endpoint.address(&str::to_owned))
-                .contains("s3cret")
+            !format!(
+                "{endpoint:?} {endpoint} {:?} {json}",
+                endpoint.to_agent_address(&str::to_owned)
+            )
+            .contains("s3cret")
         );
     }
 }

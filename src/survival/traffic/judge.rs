@@ -25,7 +25,7 @@ pub(super) struct ComparisonBuilder {
     /// has.
     pub(super) incomplete_seeds: Vec<u64>,
     /// The seed and the number of each write in the ledger.
-    pub(super) recorded: HashSet<(u64, u64)>,
+    pub(super) ledger_write_ids: HashSet<(u64, u64)>,
 }
 
 impl ComparisonBuilder {
@@ -65,7 +65,7 @@ impl ComparisonBuilder {
         let text = bytes.text();
         for &seed in &self.incomplete_seeds {
             if let Some(number) = value::parse_write_number(&text, seed)
-                && !self.recorded.contains(&(seed, number))
+                && !self.ledger_write_ids.contains(&(seed, number))
             {
                 return true;
             }
@@ -74,7 +74,7 @@ impl ComparisonBuilder {
     }
 
     /// Whether the agent of one of these writes died before it could report all its writes.
-    pub(super) fn is_incomplete(&self, writes: &[&Write]) -> bool {
+    pub(super) fn has_incomplete_workload(&self, writes: &[&Write]) -> bool {
         writes.iter().any(|write| self.incomplete_seeds.contains(&write.seed))
     }
 

@@ -89,7 +89,7 @@ impl Write {
 
     /// Whether the write failed because Redis was unavailable. A working Redis may answer that a
     /// consumer group exists or is missing, or that no entry was pending, so these do not count.
-    pub(crate) fn is_missed(&self) -> bool {
+    pub(crate) fn failed_due_to_outage(&self) -> bool {
         match &self.fate {
             Fate::Acknowledged => false,
             Fate::Unknown { .. } => true,

@@ -7,7 +7,7 @@
 
 use super::{
     TrafficError,
-    agent::wire::{AgentRecord, AgentRequest, Op, PROTOCOL, RecordBody},
+    agent::wire::{AgentRecord, AgentRequest, Op, PROTOCOL_VERSION, RecordBody},
 };
 use crate::{base::wait::at_most, targets::Attached};
 use std::{
@@ -45,16 +45,16 @@ pub(super) struct AgentLink {
     reader: JoinHandle<()>,
     /// The wall-clock time at which the agent's monotonic clock was zero. Adding it to a time in a
     /// record gives nanoseconds since the epoch.
-    pub(super) zero_unix_ns: u64,
+    pub(super) clock_zero_unix_ns: u64,
 }
 
 /// Tells the reader task where to send each record.
 #[derive(Debug, Default)]
 struct Routes {
     /// The channel of each running request, by its id.
-    open: HashMap<u64, mpsc::UnboundedSender<RecordBody>>,
+    channels: HashMap<u64, mpsc::UnboundedSender<RecordBody>>,
     /// How the agent's output ended. `None` while the agent runs.
-    ended: Option<String>,
+    end_reason: Option<String>,
 }
 
 /// Receives the records with which the agent answers one request.
@@ -63,7 +63,7 @@ pub(super) struct Records {
     /// The id of the request.
     pub(super) id: u64,
     /// Describes the request in error messages.
-    doing: String,
+    description: String,
     receiver: mpsc::UnboundedReceiver<RecordBody>,
     routes: Arc<Mutex<Routes>>,
 }
@@ -74,13 +74,13 @@ impl AgentLink {
     pub(super) async fn open(attached: Attached) -> Result<Self, TrafficError> {
         let routes = Arc::new(Mutex::new(Routes::default()));
         let (sender, receiver) = mpsc::unbounded_channel();
-        lock(&routes).open.insert(GREETING_ID, sender);
+        lock(&routes).channels.insert(GREETING_ID, sender);
         let output = BufReader::with_capacity(READ_BUFFER_BYTES, attached.stdout);
         let reader = tokio::spawn(route_records(output, Arc::clone(&routes)));
 
         let mut greeting = Records {
             id: GREETING_ID,
-            doing: "attaching to the client pod".into(),
+            description: "attaching to the client pod".into(),
             receiver,
             routes: Arc::clone(&routes),
         };
@@ -89,15 +89,15 @@ impl AgentLink {
             routes,
             next_id: AtomicU64::new(GREETING_ID + 1),
             reader,
-            zero_unix_ns: 0,
+            clock_zero_unix_ns: 0,
         };
 
         match greeting.next_within(AGENT_TIMEOUT).await? {
-            RecordBody::Hello { protocol: PROTOCOL, wall_unix_ns } => {
-                link.zero_unix_ns = wall_unix_ns;
+            RecordBody::Hello { protocol: PROTOCOL_VERSION, wall_unix_ns } => {
+                link.clock_zero_unix_ns = wall_unix_ns;
             }
             RecordBody::Hello { protocol, .. } => {
-                return Err(TrafficError::Version { ours: PROTOCOL, theirs: protocol });
+                return Err(TrafficError::Version { ours: PROTOCOL_VERSION, theirs: protocol });
             }
             other => return Err(greeting.unexpected(&other)),
         }
@@ -106,7 +106,7 @@ impl AgentLink {
 
     /// Whether the agent's output has ended, so that no more requests can be made.
     pub(super) fn has_ended(&self) -> bool {
-        lock(&self.routes).ended.is_some()
+        lock(&self.routes).end_reason.is_some()
     }
 
     /// Asks the agent to run an operation, and returns the receiver of its records. `description`
@@ -123,10 +123,10 @@ impl AgentLink {
         let (sender, receiver) = mpsc::unbounded_channel();
         {
             let mut routes = lock(&self.routes);
-            if let Some(end_reason) = &routes.ended {
+            if let Some(end_reason) = &routes.end_reason {
                 return Err(ended_error(end_reason.clone()));
             }
-            routes.open.insert(id, sender);
+            routes.channels.insert(id, sender);
         }
 
         let mut line = serde_json::to_vec(&AgentRequest { id, op: operation })
@@ -143,7 +143,7 @@ impl AgentLink {
         };
         write_result.map_err(|error| ended_error(format!("it takes no requests: {error}")))?;
 
-        Ok(Records { id, doing: description, receiver, routes: Arc::clone(&self.routes) })
+        Ok(Records { id, description, receiver, routes: Arc::clone(&self.routes) })
     }
 }
 
@@ -159,13 +159,15 @@ impl Records {
     pub(super) async fn next(&mut self) -> Result<RecordBody, TrafficError> {
         match self.receiver.recv().await {
             Some(RecordBody::Failed { reason }) => {
-                Err(TrafficError::Agent { doing: self.doing.clone(), reason })
+                Err(TrafficError::Agent { doing: self.description.clone(), reason })
             }
             Some(record) => Ok(record),
             None => {
-                let end_reason =
-                    lock(&self.routes).ended.clone().unwrap_or_else(|| "its stream was cut".into());
-                Err(TrafficError::Ended { doing: self.doing.clone(), how: end_reason })
+                let end_reason = lock(&self.routes)
+                    .end_reason
+                    .clone()
+                    .unwrap_or_else(|| "its stream was cut".into());
+                Err(TrafficError::Ended { doing: self.description.clone(), how: end_reason })
             }
         }
     }
@@ -175,10 +177,10 @@ impl Records {
         &mut self,
         limit: Duration,
     ) -> Result<RecordBody, TrafficError> {
-        let awaited = format!("the answer to {}", self.doing);
+        let awaited = format!("the answer to {}", self.description);
         match at_most(limit, &awaited, self.next()).await {
             Some(result) => result,
-            None => Err(TrafficError::Silent { doing: self.doing.clone(), waited: limit }),
+            None => Err(TrafficError::Silent { doing: self.description.clone(), waited: limit }),
         }
     }
 
@@ -202,13 +204,13 @@ impl Records {
 
     /// Returns the error for a record that does not belong to this kind of request.
     pub(super) fn unexpected(&self, record: &RecordBody) -> TrafficError {
-        unexpected_record(&self.doing, record)
+        unexpected_record(&self.description, record)
     }
 }
 
 impl Drop for Records {
     fn drop(&mut self) {
-        lock(&self.routes).open.remove(&self.id);
+        lock(&self.routes).channels.remove(&self.id);
     }
 }
 
@@ -231,17 +233,17 @@ async fn route_records(mut output: AgentOutput, routes: Arc<Mutex<Routes>>) {
         let mut routes = lock(&routes);
         let is_last = matches!(body, RecordBody::Done);
         // A record is dropped if its request is no longer awaited.
-        if let Some(sender) = routes.open.get(&id) {
+        if let Some(sender) = routes.channels.get(&id) {
             let _ = sender.send(body);
         }
         if is_last {
-            routes.open.remove(&id);
+            routes.channels.remove(&id);
         }
     };
 
     let mut routes = lock(&routes);
-    routes.ended = Some(end_reason);
-    routes.open.clear();
+    routes.end_reason = Some(end_reason);
+    routes.channels.clear();
 }
 
 /// Reads the next record, with `line` as the buffer. The error says how the agent's output ended.

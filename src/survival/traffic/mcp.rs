@@ -35,7 +35,7 @@ use std::{
 const SESSION_HEADER: &str = "mcp-session-id";
 /// The timeouts of each HTTP request. The one for the answer is longer than the 30 seconds for
 /// which connection pools usually wait for a database.
-const LIMITS: Limits = Limits { answer_ms: 45_000, ..Limits::PATIENT };
+const MCP_TIMEOUTS: Limits = Limits { answer_ms: 45_000, ..Limits::PATIENT };
 /// The number of characters that an error message quotes from the body of an answer.
 const MAX_QUOTED_CHARS: usize = 200;
 
@@ -294,8 +294,13 @@ impl PodHttpClient {
         }
         headers.extend(self.headers.clone());
 
-        let mut request =
-            HttpRequest { method: method.into(), url: url.into(), headers, body, limits: LIMITS };
+        let mut request = HttpRequest {
+            method: method.into(),
+            url: url.into(),
+            headers,
+            body,
+            limits: MCP_TIMEOUTS,
+        };
         let answer = self.exchange(&request).await?;
 
         // Many frameworks redirect between `/mcp` and `/mcp/`. No other redirect is followed.

@@ -172,9 +172,9 @@ impl Observing {
     /// # Errors
     /// The agent is gone, and its latest observations are lost.
     pub async fn stop(mut self) -> Result<Observation, TrafficError> {
-        self.client.stop(self.records.id).await?;
+        self.client.stop_request(self.records.id).await?;
 
-        let zero_unix_ns = self.client.link.zero_unix_ns;
+        let zero_unix_ns = self.client.link.clock_zero_unix_ns;
         let mut observation = Observation::default();
         let record_timeout = Limits::default().total_timeout() + STOP_GRACE;
         loop {

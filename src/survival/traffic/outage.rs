@@ -40,7 +40,7 @@ impl Outage {
         let mut writes: Vec<&Write> = writes.into_iter().collect();
         writes.sort_by_key(|write| write.sent_unix_ns);
         let failed: Vec<&Write> =
-            writes.iter().copied().filter(|write| write.is_missed()).collect();
+            writes.iter().copied().filter(|write| write.failed_due_to_outage()).collect();
         let first_failed = failed.first()?;
         let last_failed = failed.last()?;
 

@@ -40,7 +40,7 @@ impl Client {
         let relay_result = self.forward_both_ways(&mut socket, &mut records, former_masters).await;
 
         drop(socket);
-        let stop_result = self.stop(records.id).await;
+        let stop_result = self.stop_request(records.id).await;
         relay_result.and(stop_result)
     }
 

@@ -183,7 +183,7 @@ impl StoredStream<'_> {
 
         for name in self.groups.keys() {
             let may_be_ours = histories.get(name).is_some_and(|history| history.may_be_created);
-            if !may_be_ours && !comparison.is_incomplete(self.writes) {
+            if !may_be_ours && !comparison.has_incomplete_workload(self.writes) {
                 let detail = format!("group {name} is there, and no client made it");
                 comparison.record_phantom(self.db, self.key, detail);
             }
@@ -203,7 +203,9 @@ impl StoredStream<'_> {
 
         let name = &group.name;
         for id in &group.pending {
-            if !history.delivered.contains(id) && !comparison.is_incomplete(self.writes) {
+            if !history.delivered_entries.contains(id)
+                && !comparison.has_incomplete_workload(self.writes)
+            {
                 let detail = format!(
                     "entry {id} is pending in group {name}, and was delivered to no client"
                 );
@@ -259,7 +261,7 @@ impl StoredStream<'_> {
                 // A writer sends `XACK` for a delivery before it asks for the next one. So if its
                 // agent died, only the last delivery can have an `XACK` that was never reported.
                 let is_last = history.last_delivery == Some((write.seed, write.number));
-                let may_be_acked = comparison.is_incomplete(&[write]) && is_last;
+                let may_be_acked = comparison.has_incomplete_workload(&[write]) && is_last;
                 self.explain_lost_delivery(entries, group, history, may_be_acked)
             }
             WriteKind::Acknowledge { entries, .. } => {
@@ -318,8 +320,9 @@ impl StoredStream<'_> {
             return None;
         }
 
-        let id =
-            entries.iter().find(|id| !history.acked.contains(id) && !group.pending.contains(id))?;
+        let id = entries
+            .iter()
+            .find(|id| !history.xacked_entries.contains(id) && !group.pending.contains(id))?;
         Some(format!("entry {id} is not pending"))
     }
 
@@ -338,9 +341,9 @@ struct GroupHistory<'a> {
     /// Whether a client sent an `XGROUP CREATE` that was not refused.
     may_be_created: bool,
     /// The entries of each acknowledged `XREADGROUP`.
-    delivered: BTreeSet<EntryId>,
+    delivered_entries: BTreeSet<EntryId>,
     /// The entries of each `XACK` that succeeded or may have succeeded.
-    acked: BTreeSet<EntryId>,
+    xacked_entries: BTreeSet<EntryId>,
     /// Whether an `XREADGROUP` got no answer, so that any entry may have been delivered.
     has_unknown_delivery: bool,
     /// The seed and the number of the last acknowledged delivery. Together they identify that
@@ -356,12 +359,12 @@ impl<'a> GroupHistory<'a> {
                 self.may_be_created = true;
             }
             (WriteKind::Deliver { entries, .. }, Fate::Acknowledged) => {
-                self.delivered.extend(entries);
+                self.delivered_entries.extend(entries);
                 self.last_delivery = Some((write.seed, write.number));
             }
             (WriteKind::Deliver { .. }, Fate::Unknown { .. }) => self.has_unknown_delivery = true,
             (WriteKind::Acknowledge { entries, .. }, Fate::Acknowledged | Fate::Unknown { .. }) => {
-                self.acked.extend(entries);
+                self.xacked_entries.extend(entries);
             }
             _ => {}
         }

@@ -86,7 +86,7 @@ impl Writing {
         let request_id = records.id;
         let stop_timeout = workload.limits.total_timeout() * 2 + STOP_GRACE;
         let has_count = workload.count.is_some();
-        let zero_unix_ns = client.link.zero_unix_ns;
+        let zero_unix_ns = client.link.clock_zero_unix_ns;
 
         let planned = Planned { seed, workload, complete: false };
         let ledger = Arc::new(Mutex::new(Ledger { writes: Vec::new(), workloads: vec![planned] }));
@@ -159,7 +159,7 @@ impl Writing {
     /// # Errors
     /// The agent does not answer.
     pub async fn stop(mut self) -> Result<Ledger, TrafficError> {
-        match self.client.stop(self.request_id).await {
+        match self.client.stop_request(self.request_id).await {
             // The writes that the agent reported before it died are still worth comparing.
             Ok(()) | Err(TrafficError::Ended { .. }) => {}
             Err(error) => return Err(error),

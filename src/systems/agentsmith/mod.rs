@@ -14,7 +14,7 @@ use crate::plan::{
 };
 
 pub(super) const SYSTEM: BuiltIn = BuiltIn {
-    entry: "overlays/dev",
+    entry_kustomization: "overlays/dev",
     // The heading for this system's steps in the list of all steps, and the file that has them.
     topics: &[("Job queues", &["agentsmith/steps.rs"])],
     servers: &[DISPATCHER],

@@ -115,14 +115,14 @@ impl Dispatcher {
                 }
             },
             status @ (400..=405 | 415 | 422) => {
-                Err(API.missing(&format!("POST /jobs has status {status}")))
+                Err(API.missing_api_failure(&format!("POST /jobs has status {status}")))
             }
             status => Ok(Err(format!("the dispatcher refuses a job with {status}: {body}"))),
         }
     }
 
     /// Returns the state of a job, or `unknown` and a reason if the dispatcher reports none.
-    async fn state(&self, job: &SubmittedJob) -> StepResult<String> {
+    async fn job_state(&self, job: &SubmittedJob) -> StepResult<String> {
         let request = HttpRequest {
             method: "GET".into(),
             url: format!("{}/{}", self.url, job.id),
@@ -146,7 +146,7 @@ impl Dispatcher {
     }
 
     async fn poll_state(&self, job: &SubmittedJob, expected: &str) -> StepResult<Look<()>> {
-        let state = self.state(job).await?;
+        let state = self.job_state(job).await?;
         if state == expected {
             Ok(Look::Ready(()))
         } else {
@@ -161,7 +161,7 @@ impl Dispatcher {
         match self.client.http(&request).await? {
             Ok(answer) if answer.status == 200 => Ok(Look::Ready(())),
             Ok(answer) if answer.status < 500 => {
-                Err(API.missing(&format!("GET /jobs has status {}", answer.status)))
+                Err(API.missing_api_failure(&format!("GET /jobs has status {}", answer.status)))
             }
             Ok(answer) => Ok(Look::NotYet(format!("status {}", answer.status))),
             Err(reason) => Ok(Look::NotYet(reason)),
@@ -171,7 +171,7 @@ impl Dispatcher {
     /// Checks once whether the job's stream exists. Fails if the job is done without it.
     async fn poll_stream(&self, endpoint: &Endpoint, job: &SubmittedJob) -> StepResult<Look<()>> {
         let answer = self.client.command(endpoint, &["EXISTS", &job.stream]).await?;
-        let state = self.state(job).await?;
+        let state = self.job_state(job).await?;
 
         if answer.number() == Some(1) {
             return Ok(Look::Ready(()));
@@ -307,7 +307,7 @@ async fn the_dispatcher_is_ready(world: &mut World) -> StepResult {
         None
     };
     let ready_pods = world.stage.ready_pods(workload, |_| Ok(true)).await;
-    ready_pods.map_err(|failure| failure.held_against(assumption))?;
+    ready_pods.map_err(|failure| failure.skipped_if_explained_by(assumption))?;
 
     // A ready pod is not reachable at once: its Service learns of it a moment later.
     let wait = wait_for_api(&dispatcher, world.stage.default_timeout());
@@ -380,7 +380,7 @@ async fn a_job_is_submitted_during_the_outage(world: &mut World) -> StepResult {
     let dispatcher = find_dispatcher(world).await?;
     let outcome = match dispatcher.submit(SHORT_JOB, SUBMIT_LIMITS).await? {
         Err(reason) => reason,
-        Ok(job) => match dispatcher.state(&job).await?.as_str() {
+        Ok(job) => match dispatcher.job_state(&job).await?.as_str() {
             "done" => return Err(Failure::broken("the dispatcher has done a job without Redis")),
             state => format!("the dispatcher takes a job, which is {state}"),
         },
@@ -403,7 +403,7 @@ async fn a_new_job_completes(world: &mut World) -> StepResult {
         .map_err(|failure| explain_no_new_job(world, &dispatcher.workload, failure))?;
     dispatcher.wait_for_state(&job, "done").await?;
 
-    if let Some(fault_began) = world.fault.began() {
+    if let Some(fault_began) = world.fault_timeline.last_fault_or_healing() {
         let seconds = fault_began.elapsed().as_secs_f64();
         world.stage.note(format!("the first job after the fault is done {seconds:.1} s after it"));
     }
@@ -412,7 +412,7 @@ async fn a_new_job_completes(world: &mut World) -> StepResult {
 
 /// Points the failure to the dispatcher. After a fault, also gives it a title and a fix.
 fn explain_no_new_job(world: &World, workload: &ObjectKey, mut failure: Failure) -> Failure {
-    if world.fault.began().is_some() {
+    if world.fault_timeline.last_fault_or_healing().is_some() {
         failure = failure
             .titled_if_violated("after a fault of Redis, the dispatcher takes no new job")
             .fixed_by("Let the dispatcher connect to Redis again after an error or a timeout.");
@@ -429,7 +429,7 @@ async fn its_stream_has_a_time_to_live(world: &mut World, max_seconds: i64) -> S
 
     // This tool invents a stand-in for a ConfigMap or Secret that no file holds. A TTL that comes
     // from a stand-in would prove nothing.
-    world.stage.needs_real_variables(&workload, |_container, name| name.contains("TTL"))?;
+    world.stage.require_real_variables(&workload, |_container, name| name.contains("TTL"))?;
     let stand_ins = world.stage.stand_ins_of(&workload)?;
     if let Some(config_map) = stand_ins.iter().find(|key| key.kind == "ConfigMap") {
         return Err(Failure::absent(supply_advice(config_map)));
@@ -512,7 +512,7 @@ async fn wait_for_three_entries(
 #[then(expr = "its stream was given at least {int} seconds to live")]
 async fn its_stream_lives_long_enough(world: &mut World, min_seconds: i64) -> StepResult {
     let Dispatcher { workload, .. } = find_dispatcher(world).await?;
-    world.stage.needs_real_variables(&workload, |_container, name| name.contains("TTL"))?;
+    world.stage.require_real_variables(&workload, |_container, name| name.contains("TTL"))?;
     let stream = submitted_job(world)?.stream;
     let endpoint = world.endpoint(DATABASE).await?;
 
@@ -539,7 +539,7 @@ async fn its_stream_lives_long_enough(world: &mut World, min_seconds: i64) -> St
 #[then("its stream is gone")]
 async fn its_stream_is_gone(world: &mut World) -> StepResult {
     let job = submitted_job(world)?;
-    match world.in_database(DATABASE, &["EXISTS", &job.stream]).await?.as_i64() {
+    match world.command_in_database(DATABASE, &["EXISTS", &job.stream]).await?.as_i64() {
         Some(0) => Ok(()),
         _ => Err(Failure::violated(format!(
             "the job is done and the stream {} still exists",

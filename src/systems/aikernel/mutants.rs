@@ -14,8 +14,8 @@ use crate::{
     plan::mutants::{
         Change, Killer, Mutant,
         change::{
-            CONTAINER, add_variable, object, push, remove, remove_object, replace_in_config_file,
-            replace_option, replace_text, set, set_in_redis,
+            FIRST_CONTAINER, add_variable, object, push, remove, remove_object,
+            replace_in_config_file, replace_option, replace_text, set, set_in_redis,
         },
     },
 };
@@ -754,7 +754,7 @@ fn list_only_first_redis(manifests: &mut ManifestSet) -> bool {
     let other_hosts = [1, 2]
         .map(|ordinal| format!("redis-{ordinal}.redis-headless.aikernel.svc.cluster.local:6379,"))
         .concat();
-    replace_text(client, &format!("{CONTAINER}/env/1/value"), &other_hosts, "")
+    replace_text(client, &format!("{FIRST_CONTAINER}/env/1/value"), &other_hosts, "")
 }
 
 /// Makes a restarted Sentinel lose its id. It also stops announcing its hostname, by which the

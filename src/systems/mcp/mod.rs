@@ -21,7 +21,7 @@ use crate::plan::{
 
 /// Describes this system to the code that runs scenarios.
 pub(super) const SYSTEM: BuiltIn = BuiltIn {
-    files: &["REDIS_DATABASE_PATTERN.md", steps::TEMPLATE],
+    files: &["REDIS_DATABASE_PATTERN.md", steps::TEMPLATE_PATH],
     topics: &[
         (
             "MCP servers and their databases",
@@ -29,7 +29,7 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
         ),
         ("Tenants of MCP servers", &["mcp/steps/tenants/"]),
     ],
-    servers: &[SERVER, OBJECT_STORE],
+    servers: &[MCP_SERVER, OBJECT_STORE],
     backend_images: &[DATABASE_IMAGE],
     mutants: &[mutants::persistence::MUTANTS, mutants::tenants::MUTANTS],
     generic_mutants: GenericMutants::All,
@@ -41,9 +41,9 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
             "An MCP server (it offers tools to AI assistants) reloads its tenants from Redis",
         ),
     ],
-    related: workloads::related,
+    related_workloads: workloads::related_workloads,
     started_on_demand: workloads::started_on_demand,
-    client_ports: &workloads::PORTS,
+    client_ports: &workloads::DOCUMENTED_PORTS,
     ..BuiltIn::new("mcp", "MCP-")
 };
 
@@ -53,7 +53,7 @@ const DATABASE_IMAGE: &str = "postgres:15-alpine";
 /// The example server that stands in for every MCP server, including those made from the template.
 /// Its argument selects which MCP server it plays. That argument is the part of the image name that
 /// `*` matches.
-pub(crate) const SERVER: ExampleServer = ExampleServer {
+pub(crate) const MCP_SERVER: ExampleServer = ExampleServer {
     name: "mcp-server",
     program: "mcp-server",
     repository: "mcp-*-server",

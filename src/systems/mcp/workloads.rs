@@ -14,11 +14,12 @@ use crate::{
 };
 
 /// The documented servers that have tenants, each as `(name, port, default database number)`.
-pub(super) const SERVERS: [(&str, u64, u64); 3] =
+pub(super) const DOCUMENTED_SERVERS: [(&str, u64, u64); 3] =
     [("postgres", 8001, 0), ("minio", 8002, 1), ("pdf-generator", 8003, 2)];
-/// The ports of [`SERVERS`].
-pub(super) const PORTS: [u64; 3] = {
-    let [(_, postgres_port, _), (_, minio_port, _), (_, pdf_generator_port, _)] = SERVERS;
+/// The ports of [`DOCUMENTED_SERVERS`].
+pub(super) const DOCUMENTED_PORTS: [u64; 3] = {
+    let [(_, postgres_port, _), (_, minio_port, _), (_, pdf_generator_port, _)] =
+        DOCUMENTED_SERVERS;
     [postgres_port, minio_port, pdf_generator_port]
 };
 /// The port of the calculator, the server that has no tenants.
@@ -57,9 +58,9 @@ impl ConfiguredServer {
         }
     }
 
-    /// Whether the server has the port of one of [`SERVERS`].
+    /// Whether the server has the port of one of [`DOCUMENTED_SERVERS`].
     fn has_tenant_server_port(&self) -> bool {
-        self.ports.iter().any(|port| PORTS.contains(port))
+        self.ports.iter().any(|port| DOCUMENTED_PORTS.contains(port))
     }
 
     fn has_documented_port(&self) -> bool {
@@ -80,8 +81,8 @@ impl ScenarioStage {
 
     /// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap
     /// that is missing from the manifests.
-    pub(super) fn needs_real_databases(&self) -> StepResult {
-        let user_manifests = self.written()?;
+    pub(super) fn require_known_database_numbers(&self) -> StepResult {
+        let user_manifests = self.written_manifests()?;
         for server in self.configured_servers()? {
             if !server.has_tenant_server_port() || sets_database(&user_manifests, &server.workload)
             {
@@ -166,7 +167,7 @@ pub(super) fn database_number(set: &ManifestSet, workload: &Workload<'_>) -> Opt
 /// Returns the database number that the server uses if its environment sets none.
 fn default_database(workload: &Workload<'_>, ports: &[u64]) -> Option<u64> {
     // The documents give only the first two servers, `postgres` and `minio`, a default.
-    for (name, port, number) in &SERVERS[..2] {
+    for (name, port, number) in &DOCUMENTED_SERVERS[..2] {
         if ports.contains(port) && workload.object.name().contains(name) {
             return Some(*number);
         }
@@ -198,7 +199,7 @@ fn non_empty_value(set: &ManifestSet, workload: &Workload<'_>, name: &str) -> Op
 
 /// Returns the workloads that belong to this system even if their manifests do not mention Redis.
 /// An MCP server may not mention it, because it has defaults for the address of Redis.
-pub(super) fn related(set: &ManifestSet, roles: &Roles) -> Vec<ObjectKey> {
+pub(super) fn related_workloads(set: &ManifestSet, roles: &Roles) -> Vec<ObjectKey> {
     find_servers(set, roles).iter().map(|server| server.workload.key()).collect()
 }
 

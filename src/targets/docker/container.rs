@@ -7,7 +7,7 @@
 //! [`DockerError::Lost`] means that the container or Docker ended too early, and
 //! [`DockerError::Here`] that an operation on this machine failed.
 
-use super::{DockerError, IN_DOCKER_VARIABLE, LABEL, SHORT_ID_LENGTH, Signals, files};
+use super::{CONTAINER_LABEL, DockerError, IN_DOCKER_VARIABLE, SHORT_ID_LENGTH, Signals, files};
 use crate::{
     base::wait::{Look, Until},
     targets::{
@@ -209,7 +209,7 @@ impl DockerContainer {
         let script = if conversation.is_some() {
             COMMAND_SCRIPT.to_owned()
         } else {
-            format!("{COMMAND_SCRIPT} <{}", files::INPUT)
+            format!("{COMMAND_SCRIPT} <{}", files::INPUT_FILE)
         };
         let mut command =
             ["/bin/sh", "-c", &script, "sh", "redis-conformance"].map(String::from).to_vec();
@@ -365,7 +365,7 @@ async fn start_container(
     let request = GenericImage::new(name, tag)
         .with_entrypoint("/bin/sh")
         .with_cmd(["-c", MAIN_SCRIPT])
-        .with_label(LABEL, crate::base::build::VERSION)
+        .with_label(CONTAINER_LABEL, crate::base::build::VERSION)
         .with_working_dir(env::current_dir().map_err(DockerError::Here)?.to_string_lossy())
         .with_security_opt("seccomp=unconfined")
         .with_security_opt("apparmor=unconfined")

@@ -121,8 +121,8 @@ fn remedy_for_unreachable(error: &(dyn Error + 'static)) -> &'static str {
 }
 
 fn remedy_for_stopped_docker() -> String {
-    let start = Os::THIS.start_docker();
-    let install = Os::THIS.install_docker();
+    let start = Os::CURRENT.start_docker();
+    let install = Os::CURRENT.install_docker();
     format!(
         "Start Docker with {start}. To install it: {install}. If it listens elsewhere, name the \
          address in DOCKER_HOST."

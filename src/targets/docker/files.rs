@@ -16,9 +16,9 @@ use std::{
 use tar::{Archive, Builder, Header, HeaderMode};
 
 /// The file in the container that holds the command's standard input.
-pub(super) const INPUT: &str = "/redis-conformance-input";
+pub(super) const INPUT_FILE: &str = "/redis-conformance-input";
 /// The file in the container that holds Docker's images, in the format of `docker save`.
-pub(super) const IMAGES: &str = "/redis-conformance-images";
+pub(super) const IMAGES_FILE: &str = "/redis-conformance-images";
 
 /// Returns the path of a file in the container: its absolute path on this machine, without `.` and
 /// `..`.
@@ -39,7 +39,7 @@ pub(super) fn pack(
     append_input(&mut archive, input).map_err(DockerError::Here)?;
     if let Some(mut images) = images {
         images.rewind().map_err(DockerError::Here)?;
-        let name = below_root(Path::new(IMAGES));
+        let name = below_root(Path::new(IMAGES_FILE));
         archive.append_file(name, &mut images).map_err(DockerError::Here)?;
     }
     append_recursively(&mut archive, paths)?;
@@ -53,7 +53,7 @@ fn append_input(archive: &mut Builder<File>, input: &[u8]) -> io::Result<()> {
     let mut header = Header::new_gnu();
     header.set_size(input.len() as u64);
     header.set_mode(0o600);
-    archive.append_data(&mut header, below_root(Path::new(INPUT)), input)
+    archive.append_data(&mut header, below_root(Path::new(INPUT_FILE)), input)
 }
 
 /// Appends files, and folders with their contents. Each is appended once, even if `roots` overlap.
@@ -175,7 +175,7 @@ mod tests {
         let mut packed: Vec<_> = entries.collect();
         packed.sort();
         let mut expected = vec![
-            (PathBuf::from(INPUT), false),
+            (PathBuf::from(INPUT_FILE), false),
             (top.join("k8s"), false),
             (top.join("k8s/circle"), true),
             (top.join("k8s/linked.yaml"), false),

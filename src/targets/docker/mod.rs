@@ -22,7 +22,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 /// The label that marks the containers which this program starts.
-const LABEL: &str = "redis-conformance.io/node";
+const CONTAINER_LABEL: &str = "redis-conformance.io/node";
 
 /// The number of characters of a container id that `docker ps` shows.
 const SHORT_ID_LENGTH: usize = 12;

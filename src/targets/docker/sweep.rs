@@ -4,7 +4,7 @@
 //! open in it (see `container.rs`). It stays only if the run was killed before it had started that
 //! session.
 
-use super::{DockerError, LABEL, SHORT_ID_LENGTH, connect, runtime};
+use super::{CONTAINER_LABEL, DockerError, SHORT_ID_LENGTH, connect, runtime};
 use std::{
     collections::HashMap,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -37,7 +37,7 @@ pub fn sweep() -> Result<Vec<String>, DockerError> {
 
 async fn remove_abandoned_containers(docker: &Docker) -> Result<Vec<String>, DockerError> {
     let refused = |error| DockerError::from_request("to clean up", error);
-    let filters = HashMap::from([("label", vec![LABEL])]);
+    let filters = HashMap::from([("label", vec![CONTAINER_LABEL])]);
     let list_options = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::{fs, path::Path};
 
 /// The JSON pointer to the container in the workload that a Compose service is converted to.
-const CONTAINER: &str = "/spec/template/spec/containers/0";
+const CONTAINER_POINTER: &str = "/spec/template/spec/containers/0";
 
 /// Returns the message for a built image that is not available, including what to do about it.
 pub(super) fn missing_image_message(image: &BuiltImage) -> String {
@@ -48,7 +48,7 @@ impl Programs {
             return None;
         }
 
-        let image_name = text(&service.json, &format!("{CONTAINER}/image"));
+        let image_name = text(&service.json, &format!("{CONTAINER_POINTER}/image"));
         let unpacked_image = self.image(image_name).ok()?.unpacked?;
         folders
             .retain(|folder| has_files(&unpacked_image.tree().join(below_root(Path::new(folder)))));
@@ -56,13 +56,14 @@ impl Programs {
             return None;
         }
 
-        let mounts = outgoing.pointer_mut(&format!("{CONTAINER}/volumeMounts"))?.as_array_mut()?;
+        let mounts =
+            outgoing.pointer_mut(&format!("{CONTAINER_POINTER}/volumeMounts"))?.as_array_mut()?;
         mounts.retain(|mount| !folders.contains(&text(mount, "/mountPath")));
 
         let folders = folders.join(", ");
         let reason = format!(
             "{} ran the files that its image has at {folders}, without the mounts there",
-            service.subject()
+            service.report_name()
         );
         let subject = format!("with the image's own {folders}");
         // With `Helps`, a pass counts, and the report says that it may depend on this change.

@@ -49,7 +49,7 @@ impl Programs {
             let image = json::text(container.json, "/image");
             let text = format!(
                 "{program} of `images:` ran in place of the command {first_word} of {}",
-                object.subject()
+                object.report_name()
             );
             // With `Helps`, a pass counts, and the report says that it may depend on this change.
             let assumption =

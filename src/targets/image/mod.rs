@@ -42,7 +42,7 @@ use crate::{
 };
 pub(crate) use canary::POLICY_DELAY;
 pub use canary::{GREETED, GREETER_PORT};
-pub(crate) use multicall::ADMISSION;
+pub(crate) use multicall::ADMISSION_COMMAND;
 pub use multicall::{GLUTTON, GREETER, PAUSE, VISITOR, multicall};
 pub use node::NODE_IMAGE;
 pub(crate) use node::NODE_PROGRAMS;
@@ -141,7 +141,7 @@ pub struct Programs {
     /// The first Redis version, as major and minor, that has all settings of the manifests.
     needed_version: Option<(u32, u32)>,
     /// Pulls images. `None` if registries are turned off, so that only stand-ins run.
-    source: Option<Arc<ImagePuller>>,
+    puller: Option<Arc<ImagePuller>>,
     /// The replacements that were reported so far. All clones share them.
     replacements: Arc<Mutex<BTreeSet<Replacement>>>,
 }
@@ -177,7 +177,7 @@ impl Programs {
             redis: RedisServer::find_all(),
             configured: Vec::new(),
             needed_version: None,
-            source: None,
+            puller: None,
             replacements: Arc::default(),
         };
 
@@ -201,7 +201,7 @@ impl Programs {
             redis: Err("none".into()),
             configured: Vec::new(),
             needed_version: None,
-            source: None,
+            puller: None,
             replacements: Arc::default(),
         }
     }
@@ -221,7 +221,7 @@ impl Programs {
 
         let is_server = program
             .file_name()
-            .is_some_and(|name| name == redis::SERVER || name == "valkey-server");
+            .is_some_and(|name| name == redis::SERVER_FILE_NAME || name == "valkey-server");
         let redis = is_server.then(|| RedisServer::from_path(&program));
 
         self.configured.push(ConfiguredProgram { pattern: pattern.into(), program, redis });
@@ -247,7 +247,7 @@ impl Programs {
         let docker =
             if is_in_container { None } else { which::which("docker").ok().map(Docker::by) };
 
-        self.source =
+        self.puller =
             Some(Arc::new(ImagePuller::open(cache, registries, limit, docker, listener)?));
         Ok(self)
     }
@@ -255,13 +255,13 @@ impl Programs {
     /// Whether images come from registries.
     #[must_use]
     pub fn asks_registries(&self) -> bool {
-        self.source.is_some()
+        self.puller.is_some()
     }
 
     /// Pulls an image, unless a program of this machine is meant to replace it. Call this before
     /// starting a container.
     pub async fn fetch(&self, image: &str, policy: Pull) {
-        if let Some(source) = &self.source
+        if let Some(source) = &self.puller
             && self.needs_pull(image)
         {
             source.fetch(image, policy).await;
@@ -272,7 +272,7 @@ impl Programs {
     /// config file replaces it.
     pub(crate) fn needs_pull(&self, image: &str) -> bool {
         let reference = ImageRef::parse(image);
-        self.configured_for(&reference).is_none() && !self.is_ours(&reference)
+        self.configured_for(&reference).is_none() && !self.is_provided_by_us(&reference)
     }
 
     /// Returns the outcome of [`Self::fetch`]: the image's name with its digest, or why the pull
@@ -288,7 +288,7 @@ impl Programs {
 
     /// `None` if registries are turned off, or if no pull of the image has finished.
     fn pull_result(&self, image: &str) -> Option<PullResult> {
-        self.source.as_ref()?.result_for(image)
+        self.puller.as_ref()?.result_for(image)
     }
 
     /// Returns the version (`7.0.15`) and path of each installed Redis server.
@@ -432,15 +432,15 @@ impl Programs {
 
     /// Whether the image has the name of one of our example servers, but another registry or tag.
     /// The example then runs only if the image cannot be pulled.
-    pub(in crate::targets) fn may_be_own_server(&self, image: &str) -> bool {
+    pub(in crate::targets) fn resembles_example_server(&self, image: &str) -> bool {
         let reference = ImageRef::parse(image);
         let has_example_name = self.example_server(reference::repository(&reference)).is_some();
-        has_example_name && !self.is_ours(&reference)
+        has_example_name && !self.is_provided_by_us(&reference)
     }
 
     /// Whether this program itself provides the image: as the test client, as the container of
     /// `--target docker`, or as an example server. No registry has such an image.
-    fn is_ours(&self, image: &ImageRef) -> bool {
+    fn is_provided_by_us(&self, image: &ImageRef) -> bool {
         let repository = reference::repository(image);
         if repository == CLIENT_IMAGE || repository == NODE_IMAGE {
             return true;
@@ -472,8 +472,8 @@ impl Programs {
 
         // If the registry answered and refused the image, only an example server may replace it.
         let was_registry_not_asked = failure.unasked;
-        let may_fall_back =
-            !failure.is_docker_error && (was_registry_not_asked || self.may_be_own_server(image));
+        let may_fall_back = !failure.is_docker_error
+            && (was_registry_not_asked || self.resembles_example_server(image));
         if !may_fall_back {
             return Err(image_unavailable(image, failure.reason));
         }
@@ -614,7 +614,7 @@ mod tests {
             redis: Ok(vec![redis]),
             configured: Vec::new(),
             needed_version: None,
-            source: None,
+            puller: None,
             replacements: Arc::default(),
         }
     }
@@ -664,7 +664,10 @@ mod tests {
         #[case] expected: bool,
     ) {
         assert_eq!(
-            (programs().may_be_own_server(image), programs().is_ours(&ImageRef::parse(image))),
+            (
+                programs().resembles_example_server(image),
+                programs().is_provided_by_us(&ImageRef::parse(image))
+            ),
             (expected, !expected)
         );
     }

@@ -22,7 +22,7 @@ pub const GREETER: &str = "__greeter";
 pub const VISITOR: &str = "__visitor";
 /// The hidden command of an init container that waits until it can connect to the host and port in
 /// the next two arguments.
-pub(crate) const ADMISSION: &str = "__admission";
+pub(crate) const ADMISSION_COMMAND: &str = "__admission";
 
 /// The memory that [`exceed_memory_limit`] allocates. It is little enough not to harm a machine
 /// that enforces no limits.
@@ -66,7 +66,7 @@ fn run_hidden_command(arguments: &[OsString]) -> Option<ExitCode> {
             let address = arguments.get(1)?.to_str()?;
             Some(canary::run_visitor(address))
         }
-        ADMISSION => {
+        ADMISSION_COMMAND => {
             let host = arguments.get(1)?.to_str()?;
             let port = arguments.get(2)?.to_str()?.parse().ok()?;
             Some(canary::await_admission(host, port))

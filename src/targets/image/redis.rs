@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The file name of a Redis server.
-pub(super) const SERVER: &str = "redis-server";
+pub(super) const SERVER_FILE_NAME: &str = "redis-server";
 /// The folder for versions other than the distribution's, as in `redis-8.8/bin/redis-server`.
 const EXTRA_VERSIONS_FOLDER: &str = "/usr/local/lib";
 /// Programs of the official image that are the server binary under another name.
@@ -95,7 +95,7 @@ impl RedisServer {
 /// Returns the paths of all installed servers, without those that lead to the same file.
 fn installed_server_paths() -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = Vec::new();
-    if let Ok(in_path) = which::which_all(SERVER) {
+    if let Ok(in_path) = which::which_all(SERVER_FILE_NAME) {
         paths.extend(in_path);
     }
     paths.extend(extra_version_paths());
@@ -120,7 +120,7 @@ fn extra_version_paths() -> Vec<PathBuf> {
 
     folders
         .into_iter()
-        .map(|folder| folder.join("bin").join(SERVER))
+        .map(|folder| folder.join("bin").join(SERVER_FILE_NAME))
         .filter(|server| server.is_file())
         .collect()
 }

@@ -62,7 +62,7 @@ impl From<ImageError> for PullFailure {
         let is_docker_error = matches!(error, ImageError::Docker { .. });
         let may_be_own_build = match &error {
             ImageError::Unknown { reference, near: similar_tags, .. } => {
-                similar_tags.is_empty() && ImageRef::parse(reference).withdrawn_to().is_none()
+                similar_tags.is_empty() && ImageRef::parse(reference).copy_if_withdrawn().is_none()
             }
             // The registry asked for a login, and none was found.
             ImageError::Login { known: false, .. } => true,
@@ -117,7 +117,7 @@ pub(super) struct ImagePuller {
     /// answer, so the run waits only once for a registry that is down.
     availability: Mutex<BTreeMap<String, Arc<Mutex<Availability>>>>,
     /// In the container of `--target docker`, the results of the host's pulls. Otherwise empty.
-    supplied: SuppliedImages,
+    supplied_by_host: SuppliedImages,
 }
 
 impl fmt::Debug for ImagePuller {
@@ -148,7 +148,7 @@ impl ImagePuller {
             listener,
             pulls: Mutex::default(),
             availability: Mutex::default(),
-            supplied,
+            supplied_by_host: supplied,
         })
     }
 
@@ -179,7 +179,7 @@ impl ImagePuller {
         }
 
         // In the container of `--target docker`, the host has already tried to pull the image.
-        let policy = match self.supplied.get(image) {
+        let policy = match self.supplied_by_host.get(image) {
             Some(Some(failure)) => return Err(failure.clone()),
             Some(None) if policy == Pull::Always => Pull::IfNotPresent,
             _ => policy,
@@ -197,10 +197,10 @@ impl ImagePuller {
         let lookup = self.look_up_in_docker(image)?;
         let docker_note = match &lookup {
             // Docker had the image, and it is now in the cache.
-            DockerLookup::Taken => return self.use_image_from_docker(image),
+            DockerLookup::Copied => return self.use_image_from_docker(image),
             DockerLookup::Absent => String::new(),
             // Docker's image is for another platform.
-            DockerLookup::Foreign(reason) => format!("; Docker was skipped: {reason}"),
+            DockerLookup::WrongPlatform(reason) => format!("; Docker was skipped: {reason}"),
             DockerLookup::Unreachable(message) => {
                 note_on_docker(message, env::var("DOCKER_HOST").ok().as_deref())
             }
@@ -396,7 +396,7 @@ fn runnable_image(pulled: image_store::Image, docker_note: String) -> PullResult
         directory,
         user: (account.uid, account.gid),
         directories: pulled.directories.clone(),
-        unpacked: Some(Unpacked { image: Arc::new(pulled), note: docker_note }),
+        unpacked: Some(Unpacked { image: Arc::new(pulled), docker_note }),
         ..Image::default()
     })
 }
@@ -406,7 +406,7 @@ fn runnable_image(pulled: image_store::Image, docker_note: String) -> PullResult
 pub struct Unpacked {
     image: Arc<image_store::Image>,
     /// Why Docker was skipped, as text to append to a message. Usually empty.
-    note: String,
+    docker_note: String,
 }
 
 impl PartialEq for Unpacked {
@@ -449,7 +449,7 @@ impl Unpacked {
         };
         format!(
             "{}@{}{from_docker}{from_cache}{}",
-            self.image.reference, self.image.digest, self.note
+            self.image.reference, self.image.digest, self.docker_note
         )
     }
 }

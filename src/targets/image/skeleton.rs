@@ -25,7 +25,7 @@ pub(in crate::targets) const DIRECTORIES: [(&str, u32); 17] = [
 ];
 
 /// The default files in `/etc`, as name and content. An image may replace them with its own.
-pub(in crate::targets) const ETC: [(&str, &str); 3] = [
+pub(in crate::targets) const ETC_FILES: [(&str, &str); 3] = [
     (
         "passwd",
         "root:x:0:0:root:/root:/bin/sh\nredis:x:999:1000:redis:/home/redis:/bin/sh\nnobody:x:\

@@ -51,7 +51,7 @@ impl Blobs<'_> {
 
     /// Whether the blob's file exists and has the right size. After a power loss a file may be
     /// shorter than it was.
-    pub(super) fn has(&self, blob: &Descriptor) -> bool {
+    pub(super) fn has_with_right_size(&self, blob: &Descriptor) -> bool {
         fs::metadata(self.path(&blob.digest)).is_ok_and(|file| file.len() == blob.size)
     }
 

@@ -25,7 +25,7 @@ const BUSY_STATUSES: [u16; 4] = [429, 502, 503, 504];
 /// The pauses before each repetition, unless the response has a `Retry-After`.
 const BUSY_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
 /// A request with a longer `Retry-After` is not repeated.
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 const MAX_ERROR_BODY_BYTES: u64 = 1 << 16;
 const MAX_ERROR_CODE_LENGTH: usize = 40;
@@ -105,7 +105,7 @@ impl RegistryConnection {
             let response = self.send_once(method, url, accept, authorization)?;
             let is_busy = BUSY_STATUSES.contains(&response.status().as_u16());
             let pause = retry_after(&response).unwrap_or(default_pause);
-            if !is_busy || pause > LONGEST_PAUSE {
+            if !is_busy || pause > MAX_PAUSE {
                 return Ok(response);
             }
 

@@ -36,18 +36,18 @@ pub struct Docker {
     program: PathBuf,
     /// The message of the first timeout. Later commands fail with it at once, so a daemon that
     /// hangs is waited for only once.
-    timed_out: Arc<OnceLock<String>>,
+    first_timeout: Arc<OnceLock<String>>,
 }
 
 /// The result of asking Docker for an image.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum DockerLookup {
     /// The cache now has Docker's image.
-    Taken,
+    Copied,
     /// Docker has no such image.
     Absent,
     /// Docker's image is for another platform. Holds the error message.
-    Foreign(String),
+    WrongPlatform(String),
     /// The client reaches no daemon. Holds the client's error message.
     Unreachable(String),
 }
@@ -78,7 +78,7 @@ impl Docker {
     /// Creates a client that runs `program`.
     #[must_use]
     pub fn by(program: PathBuf) -> Self {
-        Self { program, timed_out: Arc::default() }
+        Self { program, first_timeout: Arc::default() }
     }
 
     /// Whether an error message of the client says that Docker has no such image.
@@ -147,7 +147,7 @@ impl Docker {
         timeout: Duration,
         read_stdout: impl FnOnce(ChildStdout) -> T + Send + 'static,
     ) -> Result<DockerOutput<T>, DockerCommandError> {
-        if let Some(message) = self.timed_out.get() {
+        if let Some(message) = self.first_timeout.get() {
             return Err(DockerCommandError::TimedOut(message.clone()));
         }
 
@@ -177,7 +177,7 @@ impl Docker {
         let Ok(result) = receiver.recv_timeout(timeout) else {
             child.kill().map_err(cannot_run)?;
             child.wait().map_err(cannot_run)?;
-            let message = self.timed_out.get_or_init(|| {
+            let message = self.first_timeout.get_or_init(|| {
                 format!("`docker image {verb}` did not end within {} s", timeout.as_secs())
             });
             return Err(DockerCommandError::TimedOut(message.clone()));
@@ -212,8 +212,8 @@ impl Store {
     /// [`ImageError`] when Docker answers with an error or hangs, or its image cannot be used.
     pub fn take_from(&self, docker: &Docker, reference: &str) -> Result<Option<bool>, ImageError> {
         Ok(match self.look_up(docker, reference)? {
-            DockerLookup::Taken => Some(true),
-            DockerLookup::Absent | DockerLookup::Foreign(_) => Some(false),
+            DockerLookup::Copied => Some(true),
+            DockerLookup::Absent | DockerLookup::WrongPlatform(_) => Some(false),
             DockerLookup::Unreachable(_) => None,
         })
     }
@@ -258,7 +258,7 @@ impl Store {
         let cached_record = self.read_record(&record_file);
         // `is_saved` marks an image that came from `docker save`, and not from a registry.
         if cached_record.is_some_and(|record| record.is_saved && record.digest == id) {
-            return Ok(DockerLookup::Taken);
+            return Ok(DockerLookup::Copied);
         }
         self.copy_from_docker(docker, &name, id, &record_file)
     }
@@ -277,7 +277,7 @@ impl Store {
             .map_err(|error| docker_error(name, error.into_message()))?;
         let loaded_names = match (output.value, output.error_message) {
             (Err(error @ ImageError::Platform { .. }), _) => {
-                return Ok(DockerLookup::Foreign(error.to_string()));
+                return Ok(DockerLookup::WrongPlatform(error.to_string()));
             }
             // Docker's message says why the archive is incomplete.
             (Ok(_) | Err(ImageError::Archive { .. }), Some(message)) => {
@@ -296,7 +296,7 @@ impl Store {
         // Docker's id is the digest of an index instead.
         self.write_record(record_file, &ImageRecord { digest: id, ..record })
             .map_err(|cause| ImageError::from_cache_io(&name, &self.directory, cause))?;
-        Ok(DockerLookup::Taken)
+        Ok(DockerLookup::Copied)
     }
 }
 

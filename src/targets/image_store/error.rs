@@ -284,7 +284,7 @@ struct UnknownImageHint<'a> {
 impl fmt::Display for UnknownImageHint<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Some publishers have withdrawn their version tags, and keep copies under another name.
-        if let Some(copy) = ImageRef::parse(self.reference).withdrawn_to() {
+        if let Some(copy) = ImageRef::parse(self.reference).copy_if_withdrawn() {
             return write!(
                 f,
                 "; its publisher has withdrawn all version tags. Use `{copy}` for now; it gets no \

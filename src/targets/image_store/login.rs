@@ -67,7 +67,7 @@ impl AuthChallenge {
 #[derive(Default)]
 pub(super) struct RegistryLogin {
     /// Whether the user's files were already searched for a credential.
-    searched: bool,
+    has_searched_for_credential: bool,
     credential: Option<DockerCredential>,
     authorization: Option<String>,
 }
@@ -91,9 +91,9 @@ impl RegistryLogin {
         endpoint: &RepositoryEndpoint,
         challenge: &AuthChallenge,
     ) -> Result<(), ImageError> {
-        if !self.searched {
+        if !self.has_searched_for_credential {
             self.credential = find_credential(&connection.host)?;
-            self.searched = true;
+            self.has_searched_for_credential = true;
         }
 
         self.authorization = match challenge {
@@ -269,7 +269,7 @@ mod tests {
     };
 
     fn login(credential: Option<DockerCredential>) -> RegistryLogin {
-        RegistryLogin { searched: true, credential, authorization: None }
+        RegistryLogin { has_searched_for_credential: true, credential, authorization: None }
     }
 
     fn password() -> Option<DockerCredential> {

@@ -111,7 +111,7 @@ pub(super) struct ImageRecord {
 pub(super) struct ResolvedImage {
     pub(super) record: ImageRecord,
     /// Why the check for a newer image was not made, if the pull policy asked for one.
-    unchecked: Option<String>,
+    unchecked_reason: Option<String>,
 }
 
 impl Store {
@@ -177,9 +177,9 @@ impl Store {
         let wants_newest = policy == Pull::Always && reference.digest.is_none();
 
         let resolved = match (cached, reason_not_to_pull(policy, registries)) {
-            (Some(record), _) if !wants_newest => ResolvedImage { record, unchecked: None },
+            (Some(record), _) if !wants_newest => ResolvedImage { record, unchecked_reason: None },
             (Some(record), Some(reason)) => {
-                ResolvedImage { record, unchecked: Some(reason.to_owned()) }
+                ResolvedImage { record, unchecked_reason: Some(reason.to_owned()) }
             }
             (None, Some(reason)) => {
                 return Err(ImageError::NotCached { reference: reference.to_string(), reason });
@@ -220,7 +220,7 @@ impl Store {
         };
         self.write_record(record_file, &record)
             .map_err(|cause| ImageError::from_cache_io(reference, &self.directory, cause))?;
-        Ok(ResolvedImage { record, unchecked: None })
+        Ok(ResolvedImage { record, unchecked_reason: None })
     }
 
     /// Unpacks an image, unless that was done before. `None` if a layer in the cache was damaged.
@@ -230,7 +230,7 @@ impl Store {
         resolved: ResolvedImage,
         progress: &dyn Fn(Progress),
     ) -> Result<Option<Image>, ImageError> {
-        let ResolvedImage { record, unchecked } = resolved;
+        let ResolvedImage { record, unchecked_reason: unchecked } = resolved;
         let cache_error = |cause| ImageError::from_cache_io(reference, &self.directory, cause);
         let manifest = self.manifest(&record.manifest).map_err(cache_error)?;
         let config_blob =
@@ -318,7 +318,7 @@ impl Store {
         let blobs = self.blobs();
         let is_complete = blobs.is_intact(&record.manifest)
             && blobs.is_intact(&manifest.config.digest)
-            && manifest.layers.iter().all(|layer| blobs.has(layer));
+            && manifest.layers.iter().all(|layer| blobs.has_with_right_size(layer));
         is_complete.then_some(record)
     }
 
@@ -362,10 +362,10 @@ fn fall_back_to_cached(
 ) -> Result<ResolvedImage, ImageError> {
     match cached {
         Some(record) if error.is_outage() => {
-            Ok(ResolvedImage { record, unchecked: Some(error.to_string()) })
+            Ok(ResolvedImage { record, unchecked_reason: Some(error.to_string()) })
         }
         // The image may have been built on this machine, so that no registry has it.
-        Some(record) if record.is_saved => Ok(ResolvedImage { record, unchecked: None }),
+        Some(record) if record.is_saved => Ok(ResolvedImage { record, unchecked_reason: None }),
         _ => Err(error),
     }
 }

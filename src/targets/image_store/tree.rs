@@ -36,7 +36,7 @@ use std::{
 /// always be removed.
 const MAX_DEPTH: u32 = 200;
 /// The limit for the folders and links that are followed on the way to a missing folder.
-const MAX_STEPS: u32 = 2 * MAX_DEPTH;
+const MAX_PATH_STEPS: u32 = 2 * MAX_DEPTH;
 
 const FOLDER_FLAGS: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_CLOEXEC);
 
@@ -272,7 +272,7 @@ impl TreeWriter {
             Err(Errno::ENOENT) => {}
             Err(error) => return Err(error.into()),
         }
-        if steps >= MAX_STEPS {
+        if steps >= MAX_PATH_STEPS {
             return Err(too_deep());
         }
 

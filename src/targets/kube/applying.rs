@@ -9,7 +9,7 @@
 
 use super::{
     cluster::{DELETION_TIMEOUT, ImageAvailability},
-    error::{broken, classify_request_error},
+    error::{classify_request_error, cluster_failure},
     helper_pod::wait_for_namespace_setup,
     images::built_image,
     kinds::ServedKind,
@@ -150,8 +150,8 @@ impl ClusterScenario {
 
     async fn assumption_if_unenforced(&self, object: &Object) -> Option<Assumption> {
         let enforcement = match (object.group(), object.kind()) {
-            ("networking.k8s.io", "NetworkPolicy") => self.cluster.policies().await,
-            ("policy", "PodDisruptionBudget") => self.cluster.budgets().await,
+            ("networking.k8s.io", "NetworkPolicy") => self.cluster.check_network_policies().await,
+            ("policy", "PodDisruptionBudget") => self.cluster.check_disruption_budgets().await,
             _ => return None,
         };
         let reason = enforcement_remark(enforcement)?;
@@ -226,7 +226,7 @@ impl ClusterScenario {
         let missing_images: BTreeSet<String> =
             applied.without_program.iter().map(|container| container.image.clone()).collect();
         let mut ordered: Vec<&Object> =
-            objects.iter().filter(|object| object.made_for().is_none()).collect();
+            objects.iter().filter(|object| object.owning_custom_resource().is_none()).collect();
         ordered.sort_by_key(|object| apply_rank(object.kind()));
 
         for object in ordered {
@@ -237,7 +237,7 @@ impl ClusterScenario {
 
     async fn wait_for_operator_workloads(&self, objects: &[Object]) -> Result<(), TargetError> {
         for object in objects {
-            if object.made_for().is_some() && Workload::of(object).is_some() {
+            if object.owning_custom_resource().is_some() && Workload::of(object).is_some() {
                 let condition = format!("the operator to make {}", object.key());
                 Until::within(DELETION_TIMEOUT)
                     .on(self.changes())
@@ -332,7 +332,7 @@ impl ClusterScenario {
         missing_images: &BTreeSet<String>,
         applied: &mut Applied,
     ) -> Value {
-        let translated = self.names.outgoing(object.json.clone(), kind.namespaced);
+        let translated = self.names.to_cluster_names(object.json.clone(), kind.namespaced);
         let mut manifest = translated.object;
 
         if let Some(workload) = Workload::of(object) {
@@ -411,7 +411,9 @@ impl ClusterScenario {
             Ok(None) => return Ok(()),
             // If the user may not even read it, the apply will report the missing permission.
             Err(kube::Error::Api(status)) if status.is_forbidden() => return Ok(()),
-            Err(error) => return Err(broken(format!("looking for {}", object.key()), error)),
+            Err(error) => {
+                return Err(cluster_failure(format!("looking for {}", object.key()), error));
+            }
         };
         if self.names.has_scenario_labels(&live) {
             return Ok(());
@@ -420,10 +422,10 @@ impl ClusterScenario {
         let owning_run = live["metadata"]["labels"][RUN_LABEL].as_str();
         let conflict = match (owning_run, &self.cluster.info.lent) {
             // Another scenario of this run shares the object.
-            (Some(run), None) if run == self.cluster.run => {
+            (Some(run), None) if run == self.cluster.run_id => {
                 return self.wait_while_terminating(object, kind, name).await;
             }
-            (Some(run), Some(existing_namespace)) if run == self.cluster.run => {
+            (Some(run), Some(existing_namespace)) if run == self.cluster.run_id => {
                 format!("an earlier scenario has left one in namespace {existing_namespace}")
             }
             (_, Some(existing_namespace)) => format!(
@@ -434,7 +436,7 @@ impl ClusterScenario {
             (None, None) => format!("the cluster has {name} already"),
         };
         let doing = format!("applying {} ({})", object.key(), object.place);
-        Err(broken(doing, anyhow::anyhow!(conflict)))
+        Err(cluster_failure(doing, anyhow::anyhow!(conflict)))
     }
 
     /// Waits while another scenario's cluster-scoped object is being deleted. Anything applied to
@@ -488,7 +490,7 @@ fn unsupported_in_namespace(field: String, namespace: &str) -> Unsupported {
 fn ignored_object(object: &Object, reason: impl std::fmt::Display) -> Assumption {
     Assumption::harmless(
         assumption::AssumptionKind::Ignored,
-        object.subject(),
+        object.report_name(),
         format!("{} at {}: {reason}", object.key(), object.place),
     )
 }

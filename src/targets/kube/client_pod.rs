@@ -4,10 +4,10 @@
 //! apply to them. A cluster may have an observer node, which is reserved for these pods.
 
 use super::{
-    error::broken,
+    error::cluster_failure,
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
     scenario::ClusterScenario,
-    workers::{OBSERVER, tolerations},
+    workers::{OBSERVER_LABEL, tolerations},
 };
 use crate::{
     base::wait::{Look, Until},
@@ -43,7 +43,7 @@ impl ClusterScenario {
         if self.get(&key).await?.is_none() {
             let manifest = self.client_pod_manifest(container, labels);
             let is_namespaced = true;
-            let renamed = self.names.outgoing(manifest, is_namespaced).object;
+            let renamed = self.names.to_cluster_names(manifest, is_namespaced).object;
             HelperPod::create(&self.cluster, &namespace_on_cluster, renamed).await?;
         }
 
@@ -69,12 +69,15 @@ impl ClusterScenario {
                 "the cluster cannot have image {image}: {reason}; `redis-conformance image` makes \
                  it, --client-image names another"
             );
-            return Err(broken("starting the client pod", error));
+            return Err(cluster_failure("starting the client pod", error));
         }
         // Give up on a problem that waiting will not fix, such as a crash after `RESTARTS`
         // restarts.
         if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
-            return Err(broken("starting the client pod", anyhow::anyhow!(obstacle.words)));
+            return Err(cluster_failure(
+                "starting the client pod",
+                anyhow::anyhow!(obstacle.words),
+            ));
         }
 
         if json::holds(&pod, "Ready") {
@@ -125,7 +128,7 @@ impl ClusterScenario {
         // reserved for clients if there is one.
         pod["spec"]["tolerations"] = tolerations(self.cluster.has_observer);
         if self.cluster.has_observer {
-            pod["spec"]["nodeSelector"] = json!({ OBSERVER: "true" });
+            pod["spec"]["nodeSelector"] = json!({ OBSERVER_LABEL: "true" });
         }
         pod
     }

@@ -9,14 +9,14 @@
 
 use super::{
     access::Access,
-    error::{broken, ignore_if_gone, rules_out_our_objects},
+    error::{cluster_failure, ignore_if_gone, rules_out_our_objects},
     existing_namespace::ExistingNamespace,
     journal::{Debt, Journal, RepairAction},
     kinds::{ServedKind, ServedKinds},
     names::RUN_LABEL,
     nodes::Nodes,
     watches::Watches,
-    workers::OBSERVER,
+    workers::OBSERVER_LABEL,
 };
 use crate::{
     base::wait::{Look, Until, at_most},
@@ -141,7 +141,7 @@ pub struct Cluster {
     pub(super) client: Client,
     pub(super) kinds: Arc<ServedKinds>,
     /// The run's id, which is the value of [`RUN_LABEL`] on its objects.
-    pub(super) run: String,
+    pub(super) run_id: String,
     /// Whether a node is reserved for client pods.
     pub(super) has_observer: bool,
     /// The programs of this machine from which stand-ins are built.
@@ -152,7 +152,7 @@ pub struct Cluster {
     pub(super) stand_ins: Mutex<Vec<String>>,
     pub(super) journal: Arc<Journal>,
     /// The results of the probe pod, once it has run.
-    pub(super) probed: OnceCell<ProbeResults>,
+    pub(super) probe_results: OnceCell<ProbeResults>,
     /// Whether the cluster enforces NetworkPolicies.
     pub(super) policies: OnceCell<EnforcementCheck>,
     /// Whether the cluster enforces PodDisruptionBudgets.
@@ -209,13 +209,13 @@ pub async fn reach(
         source,
         client,
         kinds: Arc::new(kinds),
-        run: run_id.to_owned(),
+        run_id: run_id.to_owned(),
         has_observer,
         programs,
         images: Mutex::default(),
         stand_ins: Mutex::default(),
         journal,
-        probed: OnceCell::new(),
+        probe_results: OnceCell::new(),
         policies: OnceCell::new(),
         budgets: OnceCell::new(),
         sharing_lock: Arc::default(),
@@ -229,7 +229,7 @@ pub async fn reach(
 /// Whether the cluster has a node that is reserved for client pods.
 async fn has_observer_node(kinds: &ServedKinds) -> anyhow::Result<bool> {
     let nodes = kinds.named("Node").context("the cluster serves no nodes")?.api("");
-    match nodes.list(&ListParams::default().labels(OBSERVER)).await {
+    match nodes.list(&ListParams::default().labels(OBSERVER_LABEL)).await {
         Ok(observers) => Ok(!observers.items.is_empty()),
         // A user who may not list the nodes cannot choose one.
         Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(false),
@@ -251,9 +251,9 @@ impl Cluster {
     pub async fn make_ready(&self) -> anyhow::Result<()> {
         if let Some(namespace) = self.existing_namespace() {
             namespace
-                .claim(&self.run)
+                .claim(&self.run_id)
                 .await
-                .map_err(|error| broken("taking the namespace that was lent", error))?;
+                .map_err(|error| cluster_failure("taking the namespace that was lent", error))?;
         }
 
         let image = &self.info.client_image;
@@ -278,12 +278,15 @@ impl Cluster {
     /// Looks up a kind that every cluster is expected to serve.
     pub(super) fn kind(&self, name: &str) -> Result<&ServedKind, TargetError> {
         self.kinds.named(name).ok_or_else(|| {
-            broken("asking for a kind", anyhow::anyhow!("the API server does not serve {name}"))
+            cluster_failure(
+                "asking for a kind",
+                anyhow::anyhow!("the API server does not serve {name}"),
+            )
         })
     }
 
     fn run_namespace_name(&self) -> String {
-        format!("redis-conformance-{}", self.run)
+        format!("redis-conformance-{}", self.run_id)
     }
 
     /// Returns the namespace for objects that serve the whole run, such as probe pods, and creates
@@ -297,12 +300,12 @@ impl Cluster {
         let manifest = json!({
             "apiVersion": "v1",
             "kind": "Namespace",
-            "metadata": { "name": name, "labels": { RUN_LABEL: self.run } },
+            "metadata": { "name": name, "labels": { RUN_LABEL: self.run_id } },
         });
         self.kind("Namespace")?
             .create_if_absent("", manifest)
             .await
-            .map_err(|error| broken(format!("making namespace {name}"), error))?;
+            .map_err(|error| cluster_failure(format!("making namespace {name}"), error))?;
         Ok(name)
     }
 
@@ -326,7 +329,8 @@ impl Cluster {
         }
 
         let deleted = self.kind(kind)?.api("").delete(name, &DeleteParams::default()).await;
-        ignore_if_gone(deleted).map_err(|error| broken(format!("deleting {kind} {name}"), error))
+        ignore_if_gone(deleted)
+            .map_err(|error| cluster_failure(format!("deleting {kind} {name}"), error))
     }
 
     /// Requests the deletion of a namespace. [`Self::clear`] waits for it at the end of the run.
@@ -338,7 +342,7 @@ impl Cluster {
         let api = self.kind("Namespace")?.api("");
         let deleted = api.delete(namespace, &DeleteParams::default()).await;
         ignore_if_gone(deleted)
-            .map_err(|error| broken(format!("deleting namespace {namespace}"), error))?;
+            .map_err(|error| cluster_failure(format!("deleting namespace {namespace}"), error))?;
 
         // The namespace controller starts after five seconds. If it then finds an object in use,
         // such as a pod's claim, it waits eight more. Nothing in the namespace is needed any more
@@ -367,13 +371,13 @@ impl Cluster {
     /// An object remains. The error names it and what blocks its deletion.
     pub async fn clear(&self) -> Result<(), TargetError> {
         let namespace_cleared = match self.existing_namespace() {
-            Some(namespace) => namespace.release(&self.run).await,
+            Some(namespace) => namespace.release(&self.run_id).await,
             None => self.delete_namespace(&self.run_namespace_name()).await.map_err(Into::into),
         };
-        let cluster_cleared = delete_run_objects(&self.kinds, &self.run).await;
+        let cluster_cleared = delete_run_objects(&self.kinds, &self.run_id).await;
         namespace_cleared
             .and(cluster_cleared)
-            .map_err(|error| broken("clearing the cluster", error))?;
+            .map_err(|error| cluster_failure("clearing the cluster", error))?;
 
         self.wait_for_deleted_namespaces().await
     }

@@ -7,7 +7,7 @@
 //! `healed`.
 
 use super::{
-    error::broken,
+    error::cluster_failure,
     journal::{Debt, RepairAction},
     nodes::Nodes,
     repair::repair,
@@ -38,8 +38,8 @@ impl ClusterScenario {
                 "others use this cluster; kind and k3d make one that may be disturbed".into();
             return Err(Unsupported { capability, reason }.into());
         }
-        if matches!(self.share, ClusterLock::Shared { .. }) {
-            return Err(broken(
+        if matches!(self.cluster_lock, ClusterLock::Shared { .. }) {
+            return Err(cluster_failure(
                 "disturbing the cluster",
                 anyhow::anyhow!("other scenarios run on it at the same time"),
             ));
@@ -62,7 +62,7 @@ impl ClusterScenario {
             .cluster
             .journal
             .owes(action.clone())
-            .map_err(|error| broken("recording a fault to undo", error))?;
+            .map_err(|error| cluster_failure("recording a fault to undo", error))?;
         self.state().pending_repairs.push((id, action));
         Ok(())
     }
@@ -73,7 +73,7 @@ impl ClusterScenario {
         self.cluster
             .journal
             .healed(id)
-            .map_err(|error| broken("recording that a fault was undone", error))
+            .map_err(|error| cluster_failure("recording that a fault was undone", error))
     }
 
     /// Returns this scenario's pending repairs that match `predicate`, oldest first.
@@ -94,7 +94,7 @@ impl ClusterScenario {
         let kinds_future = ready(Ok(Arc::clone(&self.cluster.kinds)));
         repair(action, kinds_future)
             .await
-            .map_err(|error| broken("putting back what a fault has changed", error))
+            .map_err(|error| cluster_failure("putting back what a fault has changed", error))
     }
 
     /// Performs the pending repairs that match `predicate`.

@@ -28,7 +28,7 @@ pub(super) fn check_services(objects: &[Object], applied: &mut Applied) -> Resul
         if let Some(host) = fixed_address {
             let reason = format!(
                 "{} uses {host}, which would lead out of the run; use the target local or docker",
-                service.subject()
+                service.report_name()
             );
             return Err(Unsupported {
                 capability: Capability::Field("fixed addresses".into()),

@@ -4,7 +4,7 @@
 
 use super::{
     cluster::Cluster,
-    error::{broken, ignore_if_gone},
+    error::{cluster_failure, ignore_if_gone},
     scenario::ClusterScenario,
     workers::is_reserved_node,
 };
@@ -28,22 +28,24 @@ impl Cluster {
 
         for node in idle_workers(&nodes, &pods) {
             let error_context = || format!("taking node {node} out of the cluster");
-            self.source.pause(&node).await.map_err(|error| broken(error_context(), error))?;
+            self.source
+                .pause(&node)
+                .await
+                .map_err(|error| cluster_failure(error_context(), error))?;
 
             let node_api = self.kind("Node")?.api("");
             let deleted = node_api.delete(&node, &DeleteParams::default()).await;
-            ignore_if_gone(deleted).map_err(|error| broken(error_context(), error))?;
+            ignore_if_gone(deleted).map_err(|error| cluster_failure(error_context(), error))?;
         }
         Ok(())
     }
 
     async fn list_cluster_wide(&self, kind: &str) -> Result<Vec<Value>, TargetError> {
         let kind = self.kind(kind)?;
-        let objects = kind
-            .cluster_wide_api()
-            .list(&ListParams::default())
-            .await
-            .map_err(|error| broken(format!("listing each {}", kind.resource.kind), error))?;
+        let objects =
+            kind.cluster_wide_api().list(&ListParams::default()).await.map_err(|error| {
+                cluster_failure(format!("listing each {}", kind.resource.kind), error)
+            })?;
         Ok(objects.iter().map(|object| kind.object_json(object)).collect())
     }
 }
@@ -104,13 +106,13 @@ fn belongs_to_daemon_set(pod: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::kube::workers::OBSERVER;
+    use crate::targets::kube::workers::OBSERVER_LABEL;
 
     #[test]
     fn only_workers_without_pods_of_their_own_are_idle() {
         let mut nodes = ["a", "b", "c", "d", "e", "f"]
             .map(|name| json!({ "kind": "Node", "metadata": { "name": name } }));
-        nodes[5]["metadata"]["labels"] = json!({ OBSERVER: "true" });
+        nodes[5]["metadata"]["labels"] = json!({ OBSERVER_LABEL: "true" });
         let pod = |node, owner| json!({ "metadata": { "ownerReferences": [{ "kind": owner, "controller": true }] }, "spec": { "nodeName": node } });
         assert_eq!(
             idle_workers(&nodes, &[pod("e", "DaemonSet"), pod("d", "ReplicaSet")]),

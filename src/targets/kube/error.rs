@@ -31,7 +31,10 @@ const TOO_MANY_REQUESTS: u16 = 429;
 ///
 /// If the cause is an answer of the API server, the error shows the server's own message instead of
 /// the library's representation of it.
-pub(super) fn broken(doing: impl Into<String>, cause: impl Into<anyhow::Error>) -> TargetError {
+pub(super) fn cluster_failure(
+    doing: impl Into<String>,
+    cause: impl Into<anyhow::Error>,
+) -> TargetError {
     let cause: anyhow::Error = cause.into();
     let Some(mut readable) = api_server_message(&cause) else {
         return TargetError::broken(doing, cause);
@@ -75,7 +78,7 @@ pub(super) fn classify_request_error(
         kube::Error::Api(status) if is_object_missing(&status) => {
             TargetError::Missing(key.to_string())
         }
-        kube::Error::Api(status) if violates_cluster_policy(&status) => broken(
+        kube::Error::Api(status) if violates_cluster_policy(&status) => cluster_failure(
             format!("applying {key} ({place}), which this cluster's own rules forbid"),
             anyhow::anyhow!(names.incoming_message(&status.message)),
         ),
@@ -84,7 +87,7 @@ pub(super) fn classify_request_error(
             place: place.clone(),
             reason: names.incoming_message(&status.message),
         },
-        error => broken(format!("telling the API server of {key}"), error),
+        error => cluster_failure(format!("telling the API server of {key}"), error),
     }
 }
 
@@ -117,7 +120,7 @@ pub(super) fn classify_eviction_error(
             // `Kept` means that the eviction was blocked, so the pod stays.
             TargetError::Kept { pod: pod.clone(), reason }
         }
-        error => broken(format!("evicting {pod}"), error),
+        error => cluster_failure(format!("evicting {pod}"), error),
     }
 }
 
@@ -167,11 +170,11 @@ mod tests {
     fn what_the_server_answers_is_reported_in_its_own_words() {
         let words = "pods \"a\" is forbidden: exceeded quota: small";
         let error = kube::Error::Api(Status::failure(words, "Forbidden").with_code(403).boxed());
-        let shown = format!("{:#}", anyhow::Error::from(broken("making a pod", error)));
+        let shown = format!("{:#}", anyhow::Error::from(cluster_failure("making a pod", error)));
         assert_eq!(shown, format!("making a pod: the API server says: {words} (403 Forbidden)"));
         let error = kube::Error::Api(Status::failure(words, "Forbidden").with_code(403).boxed());
         let within = anyhow::Error::from(error).context("deleting each Pod of run r");
-        let shown = format!("{:#}", anyhow::Error::from(broken("clearing", within)));
+        let shown = format!("{:#}", anyhow::Error::from(cluster_failure("clearing", within)));
         assert_eq!(
             shown,
             format!(

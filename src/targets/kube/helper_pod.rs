@@ -4,7 +4,7 @@
 //! cluster. They are restricted enough to pass any pod security policy.
 
 use super::{
-    cluster::Cluster, error::broken, kinds::ServedKind, names::RUN_LABEL, watches::Watches,
+    cluster::Cluster, error::cluster_failure, kinds::ServedKind, names::RUN_LABEL, watches::Watches,
 };
 use crate::{
     base::wait::{Look, Until},
@@ -145,7 +145,7 @@ impl<'a> HelperPod<'a> {
         // The lookup includes the API version, because other groups have kinds of the same names.
         let Some(kind) = self.cluster.kinds.for_object(&object) else {
             let cause = anyhow!("the API server does not serve {}", object["apiVersion"]);
-            return Err(broken("trying an object", cause));
+            return Err(cluster_failure("trying an object", cause));
         };
 
         let owner = json!({ "apiVersion": "v1", "kind": "Pod", "name": self.name, "uid": uid });
@@ -159,13 +159,13 @@ impl<'a> HelperPod<'a> {
     async fn create_object(&self, kind: &ServedKind, mut object: Value) -> Result<(), TargetError> {
         let is_in_existing_namespace = self.cluster.info.lent.is_some();
         if is_in_existing_namespace {
-            object["metadata"]["labels"][RUN_LABEL] = self.cluster.run.as_str().into();
+            object["metadata"]["labels"][RUN_LABEL] = self.cluster.run_id.as_str().into();
         }
 
         if let Err(error) = kind.create_if_absent(&self.namespace, object).await {
             let Self { name, namespace, .. } = self;
             let action = format!("making {} {name} in namespace {namespace}", kind.resource.kind);
-            return Err(broken(action, error));
+            return Err(cluster_failure(action, error));
         }
         Ok(())
     }
@@ -190,7 +190,7 @@ impl<'a> HelperPod<'a> {
                 // container is named as the main one, so its missing image is left to `check`.
                 match (check(&object), permanent_obstacle(&object, "", RESTARTS)) {
                     (Look::NotYet(_), Some(obstacle)) => {
-                        Err(broken(format!("waiting for {goal}"), anyhow!(obstacle.words)))
+                        Err(cluster_failure(format!("waiting for {goal}"), anyhow!(obstacle.words)))
                     }
                     // A passed check wins: the obstacle may be just what the caller waits for.
                     (outcome, _) => Ok(outcome),
@@ -203,7 +203,7 @@ impl<'a> HelperPod<'a> {
         let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &self.namespace);
         pods.logs(&self.name, &LogParams::default())
             .await
-            .map_err(|error| broken(format!("reading what pod {} says", self.name), error))
+            .map_err(|error| cluster_failure(format!("reading what pod {} says", self.name), error))
     }
 
     /// Requests the pod's eviction as a dry run: the API server decides, but the pod stays.

@@ -9,7 +9,7 @@
 
 use super::{
     cluster::{Cluster, ImageAvailability},
-    error::broken,
+    error::cluster_failure,
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
 use crate::{
@@ -86,7 +86,7 @@ impl Cluster {
 
         if let Some(server) = fixture {
             // The user's own server may have the same name as one of our examples.
-            if self.programs.may_be_own_server(image)
+            if self.programs.resembles_example_server(image)
                 && self.import_image(image, None).await?.is_ok()
             {
                 return Ok(Ok(None));
@@ -156,7 +156,7 @@ impl Cluster {
 
         let is_configured = !Programs::is_published(image)
             && self.programs.image(image).is_ok_and(|stand_in| stand_in.fixture.is_none());
-        if is_fixture || is_configured || self.stand_ins().iter().any(|name| name == image) {
+        if is_fixture || is_configured || self.replaced_images().iter().any(|name| name == image) {
             applied.stand_ins.insert(image.to_owned());
             applied.assumed.extend(self.programs.replacement_assumption(image));
         } else {
@@ -165,7 +165,7 @@ impl Cluster {
     }
 
     /// Returns the published images that were replaced by programs of this machine.
-    pub(crate) fn stand_ins(&self) -> Vec<String> {
+    pub(crate) fn replaced_images(&self) -> Vec<String> {
         self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -187,7 +187,7 @@ impl Cluster {
 }
 
 fn import_error(image: &str, error: anyhow::Error) -> TargetError {
-    broken(format!("bringing image {image} to the cluster"), error)
+    cluster_failure(format!("bringing image {image} to the cluster"), error)
 }
 
 /// Returns a pod whose command exists in no image. So nothing of the image runs, and the failure to

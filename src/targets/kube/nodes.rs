@@ -5,9 +5,9 @@
 //! such faults; the command `clean` reads it after a killed run.
 
 use super::{
-    error::broken,
+    error::cluster_failure,
     journal::Journal,
-    program::{HostProgram, TIMEOUT},
+    program::{HostProgram, QUICK_COMMAND_TIMEOUT},
 };
 use crate::targets::{Kill, TargetError, links};
 use std::net::Ipv4Addr;
@@ -174,10 +174,10 @@ impl Nodes {
         arguments: &[&str],
         journal: &Journal,
     ) -> Result<(), TargetError> {
-        let to_target_error = |error: anyhow::Error| broken(action, error);
+        let to_target_error = |error: anyhow::Error| cluster_failure(action, error);
         let journal_lock = journal.share_lock().map_err(to_target_error)?;
         self.docker
-            .run_with_stdin(journal_lock, arguments, TIMEOUT)
+            .run_with_stdin(journal_lock, arguments, QUICK_COMMAND_TIMEOUT)
             .await
             .map_err(to_target_error)?;
         Ok(())
@@ -185,7 +185,10 @@ impl Nodes {
 
     /// Runs a `docker` command and returns its stdout. `action` describes the command in an error.
     async fn run_docker(&self, action: &str, arguments: &[&str]) -> Result<String, TargetError> {
-        self.docker.run(arguments, TIMEOUT).await.map_err(|error| broken(action, error))
+        self.docker
+            .run(arguments, QUICK_COMMAND_TIMEOUT)
+            .await
+            .map_err(|error| cluster_failure(action, error))
     }
 }
 

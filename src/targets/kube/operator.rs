@@ -5,10 +5,10 @@
 
 use super::{
     cluster::Cluster,
-    error::broken,
+    error::cluster_failure,
     helper_pod::{scheduler_message, wait_for_namespace_setup},
     names::RUN_LABEL,
-    workers::{OBSERVER, tolerations},
+    workers::{OBSERVER_LABEL, tolerations},
 };
 use crate::{
     base::wait::{Look, Until},
@@ -50,7 +50,7 @@ impl Cluster {
             )));
         }
         if let Some(live_crd) = self.kind(CRD)?.api("").get_opt(first_crd.name()).await? {
-            let is_from_this_run = live_crd.labels().get(RUN_LABEL) == Some(&self.run);
+            let is_from_this_run = live_crd.labels().get(RUN_LABEL) == Some(&self.run_id);
             if is_from_this_run {
                 return Ok(None);
             }
@@ -64,7 +64,7 @@ impl Cluster {
         wait_for_namespace_setup(self, &namespace).await?;
         for object in objects {
             self.install_object(object, &namespace).await.map_err(|error| {
-                broken(format!("installing {} ({})", object.key(), object.place), error)
+                cluster_failure(format!("installing {} ({})", object.key(), object.place), error)
             })?;
         }
 
@@ -95,7 +95,7 @@ impl Cluster {
         let mut manifest = object.json.clone();
         manifest["metadata"]["namespace"] =
             if kind.namespaced { Value::from(namespace) } else { Value::Null };
-        manifest["metadata"]["labels"][RUN_LABEL] = self.run.as_str().into();
+        manifest["metadata"]["labels"][RUN_LABEL] = self.run_id.as_str().into();
         set_subject_namespaces(&mut manifest, namespace);
 
         if let Some(workload) = Workload::of(object) {
@@ -139,7 +139,7 @@ impl Cluster {
         pointer::set(manifest, &label, json!("true"));
 
         let node_selector =
-            if self.has_observer { json!({ OBSERVER: "true" }) } else { Value::Null };
+            if self.has_observer { json!({ OBSERVER_LABEL: "true" }) } else { Value::Null };
         pointer::set(manifest, &format!("{pod_spec}/affinity"), Value::Null);
         pointer::set(manifest, &format!("{pod_spec}/tolerations"), tolerations(self.has_observer));
         pointer::set(manifest, &format!("{pod_spec}/nodeSelector"), node_selector);
@@ -188,7 +188,7 @@ impl Cluster {
             .api(&namespace)
             .list(&ListParams::default().labels(OPERATOR_LABEL))
             .await
-            .map_err(|error| broken("listing the operator's pods", error))?;
+            .map_err(|error| cluster_failure("listing the operator's pods", error))?;
         Ok(pods.iter().map(|pod| kind.object_json(pod)).collect())
     }
 

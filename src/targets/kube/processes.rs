@@ -5,7 +5,7 @@
 //! `power_cut` is cancelled.
 
 use super::{
-    error::broken,
+    error::cluster_failure,
     scenario::{ClusterScenario, ContainerOnNode},
 };
 use crate::{
@@ -139,7 +139,7 @@ impl ClusterScenario {
         let streams = AttachParams::default().stdin(true).stderr(false);
         let mut process = self.begin_command(container, command, streams).await?;
         let (Some(stdin), Some(stdout)) = (process.stdin(), process.stdout()) else {
-            return Err(broken(
+            return Err(cluster_failure(
                 format!("starting {} in {container}", command.join(" ")),
                 anyhow!("it has neither input nor output"),
             ));
@@ -172,7 +172,7 @@ impl ClusterScenario {
                 }
                 Err(TargetError::Missing(status.message.clone()))
             }
-            Err(error) => Err(broken(format!("reading the log of {container}"), error)),
+            Err(error) => Err(cluster_failure(format!("reading the log of {container}"), error)),
         }
     }
 
@@ -196,7 +196,9 @@ impl ClusterScenario {
             Err(kube::Error::Api(status)) if is_log_missing(&status) => {
                 return Err(TargetError::Missing(status.message.clone()));
             }
-            Err(error) => return Err(broken(format!("following the log of {container}"), error)),
+            Err(error) => {
+                return Err(cluster_failure(format!("following the log of {container}"), error));
+            }
         };
 
         // Turn the reader into a stream of lines, which a power cut can end.
@@ -215,7 +217,8 @@ impl ClusterScenario {
     pub(super) async fn record_log(&self, container: &ContainerRef) -> Result<(), TargetError> {
         let parameters = follow_parameters(container);
         let stream = self.pod_api(container)?.log_stream(&container.pod, &parameters).await;
-        let stream = stream.map_err(|error| broken(format!("listening to {container}"), error))?;
+        let stream =
+            stream.map_err(|error| cluster_failure(format!("listening to {container}"), error))?;
 
         let recording = Arc::new(Mutex::new(Vec::new()));
         self.state().recorded_logs.insert(container.clone(), Arc::clone(&recording));
@@ -268,7 +271,7 @@ fn command_error(
     command: &[&str],
     cause: impl Into<anyhow::Error>,
 ) -> TargetError {
-    broken(format!("running {} in {container}", command.join(" ")), cause)
+    cluster_failure(format!("running {} in {container}", command.join(" ")), cause)
 }
 
 fn follow_parameters(container: &ContainerRef) -> LogParams {

@@ -14,7 +14,7 @@ use std::{
 use tokio::process::Command;
 
 /// The timeout for a quick command, such as a query. It is long enough for a busy machine.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const QUICK_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many lines from the end of stderr are quoted when a program fails.
 const QUOTED_STDERR_LINES: usize = 12;
 
@@ -109,12 +109,14 @@ mod tests {
     #[tokio::test]
     async fn a_program_that_fails_is_reported_with_its_own_words() {
         let error = program("/bin/sh")
-            .run(&["-c", "echo no such node >&2; exit 3"], TIMEOUT)
+            .run(&["-c", "echo no such node >&2; exit 3"], QUICK_COMMAND_TIMEOUT)
             .await
             .expect_err("it fails");
         assert!(error.to_string().ends_with("(exit status: 3): no such node"), "{error}");
-        let error =
-            program("/nowhere/docker").run(&["ps"], TIMEOUT).await.expect_err("there is none");
+        let error = program("/nowhere/docker")
+            .run(&["ps"], QUICK_COMMAND_TIMEOUT)
+            .await
+            .expect_err("there is none");
         assert_eq!(error.to_string(), "/nowhere/docker cannot be started");
     }
 

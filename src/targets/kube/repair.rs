@@ -10,7 +10,7 @@ use super::{
     journal::{self, RepairAction},
     kinds::ServedKinds,
     nodes::Nodes,
-    program::{HostProgram, TIMEOUT},
+    program::{HostProgram, QUICK_COMMAND_TIMEOUT},
     source,
 };
 use crate::{
@@ -123,7 +123,7 @@ pub(super) async fn repair(
         RepairAction::StartNodes { nodes } => {
             let mut arguments = vec!["start"];
             arguments.extend(nodes.iter().map(String::as_str));
-            HostProgram::find("docker")?.run(&arguments, TIMEOUT).await.map(drop)
+            HostProgram::find("docker")?.run(&arguments, QUICK_COMMAND_TIMEOUT).await.map(drop)
         }
         RepairAction::Uncordon { node } => {
             let kinds = kinds.await?;

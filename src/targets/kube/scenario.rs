@@ -10,7 +10,7 @@
 use super::{
     access::Access,
     cluster::Cluster,
-    error::{broken, classify_eviction_error, classify_request_error},
+    error::{classify_eviction_error, classify_request_error, cluster_failure},
     images::unreachable_image,
     journal::{Debt, RepairAction},
     kinds::ServedKind,
@@ -57,7 +57,7 @@ pub(super) struct ClusterScenario {
     /// The network links that are cut. The lock is held while the nodes apply a change.
     pub(super) cuts: sync::Mutex<CutLinks>,
     /// Keeps other scenarios out if this one needs the cluster to itself.
-    pub(super) share: ClusterLock,
+    pub(super) cluster_lock: ClusterLock,
 }
 
 /// The objects, faults and logs that a scenario keeps track of.
@@ -124,11 +124,11 @@ impl Cluster {
 
         Arc::new(ClusterScenario {
             cluster: Arc::clone(self),
-            names: NameTranslator::new(&self.run, number).with_fixed_namespace(fixed_namespace),
+            names: NameTranslator::new(&self.run_id, number).with_fixed_namespace(fixed_namespace),
             watches: Watches::default(),
             state: Mutex::default(),
             cuts: sync::Mutex::default(),
-            share: held_lock,
+            cluster_lock: held_lock,
         })
     }
 }
@@ -168,7 +168,7 @@ impl ClusterScenario {
         let visible = objects
             .iter()
             .filter(|object| self.names.is_visible(object) && !is_reserved_node(object));
-        Ok(visible.map(|object| self.names.incoming(Value::clone(object))).collect())
+        Ok(visible.map(|object| self.names.to_manifest_names(Value::clone(object))).collect())
     }
 
     /// Lists the objects of a kind in a namespace on the cluster, except events from before this
@@ -183,7 +183,7 @@ impl ClusterScenario {
         let current = objects
             .iter()
             .filter(|object| !old_events.contains(json::text(object, "/metadata/uid")));
-        Ok(current.map(|object| self.names.incoming(Value::clone(object))).collect())
+        Ok(current.map(|object| self.names.to_manifest_names(Value::clone(object))).collect())
     }
 
     /// Checks that a storage class allows volume expansion. The inner error says that none does.
@@ -256,7 +256,7 @@ impl ClusterScenario {
             let [_run_label, (scenario_label, value)] = self.names.labels();
             let emptied =
                 fixed_namespace.delete_matching(&format!("{scenario_label}={value}")).await;
-            return emptied.map_err(|error| broken("taking the scenario down", error));
+            return emptied.map_err(|error| cluster_failure("taking the scenario down", error));
         }
 
         let mut result = Ok(());
@@ -277,8 +277,8 @@ impl Target for ClusterScenario {
     /// Fails with [`Unsupported`] if this cluster cannot do what a scenario needs.
     async fn capability(&self, capability: Capability) -> Result<(), TargetError> {
         let support = match &capability {
-            Capability::MemoryLimit => self.cluster.probed().await?.memory,
-            Capability::RunAsUser => self.cluster.probed().await?.user,
+            Capability::MemoryLimit => self.cluster.probe_results().await?.memory,
+            Capability::RunAsUser => self.cluster.probe_results().await?.user,
             Capability::NodeFaults => {
                 // Fails unless the run controls the nodes.
                 self.nodes()?;
@@ -290,8 +290,12 @@ impl Target for ClusterScenario {
                     format!("{shortage}; a cluster gets more as ci/kind.yaml and ci/k3d.yaml show")
                 })
             }
-            Capability::NetworkPolicies => probe_verdict(self.cluster.policies().await)?,
-            Capability::DisruptionBudgets => probe_verdict(self.cluster.budgets().await)?,
+            Capability::NetworkPolicies => {
+                probe_verdict(self.cluster.check_network_policies().await)?
+            }
+            Capability::DisruptionBudgets => {
+                probe_verdict(self.cluster.check_disruption_budgets().await)?
+            }
             Capability::Partition => self.check_partition_support().await?,
             Capability::StorageClasses if self.cluster.info.nodes.is_some() => Ok(()),
             Capability::StorageClasses => {
@@ -355,7 +359,7 @@ impl Target for ClusterScenario {
         }
 
         let object = self.watches.get(kind, &namespace, &name).await?;
-        Ok(object.map(|object| self.names.incoming(Value::clone(&object))))
+        Ok(object.map(|object| self.names.to_manifest_names(Value::clone(&object))))
     }
 
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
@@ -454,7 +458,7 @@ impl Target for ClusterScenario {
         if changes_cluster {
             self.after_cluster_patch(&patched)?;
         }
-        Ok(self.names.incoming(patched))
+        Ok(self.names.to_manifest_names(patched))
     }
 
     async fn exec(
@@ -621,7 +625,7 @@ fn active_namespace(name: &str) -> Value {
 
 /// Returns the error for an attempt to change an object that the scenario does not own.
 pub(super) fn not_owned_error(key: &ObjectKey) -> TargetError {
-    broken(
+    cluster_failure(
         format!("changing {key}"),
         anyhow::anyhow!("it belongs to others and not to this scenario"),
     )

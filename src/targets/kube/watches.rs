@@ -4,7 +4,7 @@
 //! a namespace starts at the first read. After a write, the caller waits for the watch to report
 //! it, so that later reads see the change.
 
-use super::{error::broken, kinds::ServedKind};
+use super::{error::cluster_failure, kinds::ServedKind};
 use crate::{
     base::wait::{at_most, pause},
     manifest::json::list,
@@ -168,10 +168,10 @@ impl Watches {
         let reported = receiver.wait_for(|cache| cache.is_synced && shows_write(cache));
         match at_most(WRITE_REPORT_TIMEOUT, &waiting_for, reported).await {
             Some(Ok(_)) => Ok(()),
-            Some(Err(closed)) => Err(broken(waiting_for, closed)),
+            Some(Err(closed)) => Err(cluster_failure(waiting_for, closed)),
             None => {
                 let seconds = WRITE_REPORT_TIMEOUT.as_secs();
-                Err(broken(waiting_for, anyhow!("it has not within {seconds} s")))
+                Err(cluster_failure(waiting_for, anyhow!("it has not within {seconds} s")))
             }
         }
     }
@@ -189,14 +189,19 @@ impl Watches {
         let answered = receiver.wait_for(|cache| cache.is_synced || cache.denials >= MAX_DENIALS);
         match at_most(READ_TIMEOUT, "the API server to answer", answered).await {
             Some(Ok(cache)) if cache.is_synced => return Ok(select(&cache)),
-            Some(Ok(cache)) => return Err(broken(action(), anyhow!("{}", cache.last_error))),
-            Some(Err(closed)) => return Err(broken(action(), closed)),
+            Some(Ok(cache)) => {
+                return Err(cluster_failure(action(), anyhow!("{}", cache.last_error)));
+            }
+            Some(Err(closed)) => return Err(cluster_failure(action(), closed)),
             None => {}
         }
 
         let seconds = READ_TIMEOUT.as_secs();
         let last_error = &receiver.borrow().last_error;
-        Err(broken(action(), anyhow!("the API server was silent for {seconds} s: {last_error}")))
+        Err(cluster_failure(
+            action(),
+            anyhow!("the API server was silent for {seconds} s: {last_error}"),
+        ))
     }
 
     /// Returns the cache for a kind in a namespace, and starts its watch if there is none yet.

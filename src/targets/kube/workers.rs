@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// The label of the observer node, which runs the clients and none of the pods under test. It may
 /// also be the key of that node's taint. Not every cluster has an observer node.
-pub(super) const OBSERVER: &str = "redis-conformance.io/observer";
+pub(super) const OBSERVER_LABEL: &str = "redis-conformance.io/observer";
 /// The label of a control plane node, and the key of the taint that keeps pods off it.
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// A control plane needs at least this many nodes to survive the loss of one.
@@ -18,7 +18,7 @@ const MIN_REDUNDANT_CONTROL_PLANE: usize = 3;
 /// Returns the tolerations for one of the test's own pods. If the cluster has an observer node,
 /// they include the taint of the control plane, which that node may also run.
 pub(super) fn tolerations(has_observer: bool) -> Value {
-    let mut taints = vec![OBSERVER];
+    let mut taints = vec![OBSERVER_LABEL];
     if has_observer {
         taints.push(CONTROL_PLANE);
     }
@@ -31,7 +31,7 @@ pub(super) fn is_reserved_node(object: &Value) -> bool {
     if object["kind"] != "Node" {
         return false;
     }
-    json::labels(object).contains_key(OBSERVER) || has_control_plane_taint(object)
+    json::labels(object).contains_key(OBSERVER_LABEL) || has_control_plane_taint(object)
 }
 
 fn has_control_plane_taint(node: &Value) -> bool {
@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn what_is_for_the_control_plane_or_for_clients_alone_stands_apart() {
         assert!(is_reserved_node(&node("a", Some(CONTROL_PLANE), Some(CONTROL_PLANE))));
-        assert!(is_reserved_node(&node("a", Some(OBSERVER), Some(OBSERVER))));
+        assert!(is_reserved_node(&node("a", Some(OBSERVER_LABEL), Some(OBSERVER_LABEL))));
         assert!(
             !is_reserved_node(&node("a", Some(CONTROL_PLANE), None)),
             "the one node of a cluster takes pods"

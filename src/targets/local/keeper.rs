@@ -42,7 +42,7 @@ const HANDLER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a node may take to write its report after a second SIGTERM.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The signal that the kernel sends to the keeper when the outer process dies.
-const ORPHANED: Signal = Signal::SIGUSR1;
+const OUTER_DEATH_SIGNAL: Signal = Signal::SIGUSR1;
 /// The exit code of a process that SIGKILL ended.
 const EXIT_KILLED: u8 = 137;
 /// The exit code of a process that SIGINT ended.
@@ -50,7 +50,7 @@ const EXIT_INTERRUPTED: u8 = 130;
 
 /// The arguments that the outer process passes to its keeper.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(super) struct KeeperOrders {
+pub(super) struct KeeperArguments {
     /// The file descriptor to write status lines to.
     pub(super) status: i32,
     /// The file descriptor on which the outer process confirms that it has written the id maps.
@@ -87,7 +87,7 @@ fn failed_at<E: Into<io::Error>>(
 }
 
 /// The main function of the keeper. `command_line` is passed on to the node.
-pub(super) fn run(keeper_arguments: &KeeperOrders, command_line: &[OsString]) -> ExitCode {
+pub(super) fn run(keeper_arguments: &KeeperArguments, command_line: &[OsString]) -> ExitCode {
     process::name_process(c"conform-keeper");
 
     // The inherited descriptor stays open, because the node needs it too.
@@ -113,13 +113,13 @@ pub(super) fn run(keeper_arguments: &KeeperOrders, command_line: &[OsString]) ->
 
 /// Enters the user namespace, sweeps, runs the node in a new run directory, and cleans up.
 fn try_run(
-    keeper_arguments: &KeeperOrders,
+    keeper_arguments: &KeeperArguments,
     command_line: &[OsString],
     status_pipe: &mut File,
 ) -> Result<ExitCode, KeeperFailure> {
     let single_user_reason = enter_user_namespace(keeper_arguments, status_pipe)?;
     let signals = block_signals()?;
-    set_pdeathsig(ORPHANED)
+    set_pdeathsig(OUTER_DEATH_SIGNAL)
         .map_err(failed_at(StartupStage::Start, "asking for word of the outer process"))?;
 
     let (swept, failed) = run_directory::sweep(&keeper_arguments.base);
@@ -146,7 +146,7 @@ fn try_run(
 /// Creates the user namespace and waits for its id maps. Returns the reason why only a single user
 /// is mapped, or an empty string if many are.
 fn enter_user_namespace(
-    keeper_arguments: &KeeperOrders,
+    keeper_arguments: &KeeperArguments,
     status_pipe: &mut File,
 ) -> Result<String, KeeperFailure> {
     let for_writing = false;
@@ -180,7 +180,7 @@ fn enter_user_namespace(
 fn block_signals() -> Result<SigSet, KeeperFailure> {
     let mut signals = SigSet::empty();
     for signal in [
-        ORPHANED,
+        OUTER_DEATH_SIGNAL,
         Signal::SIGCHLD,
         Signal::SIGTERM,
         Signal::SIGINT,
@@ -195,7 +195,7 @@ fn block_signals() -> Result<SigSet, KeeperFailure> {
 
 /// Runs the node in a new PID namespace and returns its exit code.
 fn run_node(
-    keeper_arguments: &KeeperOrders,
+    keeper_arguments: &KeeperArguments,
     single_user_reason: &str,
     directory: &Path,
     command_line: &[OsString],
@@ -206,7 +206,7 @@ fn run_node(
 
     let keeper_started = process::read_start_time(Path::new("/proc/self/stat"))
         .map_err(failed_at(StartupStage::Start, "reading /proc/self/stat"))?;
-    let node_arguments = this_node::NodeOrders {
+    let node_arguments = this_node::NodeArguments {
         status: keeper_arguments.status,
         keeper: std::process::id(),
         keeper_started,
@@ -223,7 +223,7 @@ fn run_node(
 }
 
 fn spawn_node(
-    node_arguments: &this_node::NodeOrders,
+    node_arguments: &this_node::NodeArguments,
     command_line: &[OsString],
 ) -> Result<Child, KeeperFailure> {
     // Temporary files go into the run directory, so that a killed run leaves none behind.
@@ -262,7 +262,9 @@ fn supervise(node: &mut Child, signals: &SigSet, outer_is_gone: bool) -> io::Res
 
         match signals.wait()? {
             Signal::SIGCHLD => {}
-            signal if signal == ORPHANED || has_forwarded => return force_stop(node, signal),
+            signal if signal == OUTER_DEATH_SIGNAL || has_forwarded => {
+                return force_stop(node, signal);
+            }
             signal => {
                 has_forwarded = true;
                 let node_pid = process::pid_of(node)?;
@@ -285,7 +287,7 @@ fn force_stop(node: &mut Child, signal: Signal) -> io::Result<u8> {
 
     node.kill()?;
     node.wait()?;
-    Ok(if signal == ORPHANED { EXIT_KILLED } else { EXIT_INTERRUPTED })
+    Ok(if signal == OUTER_DEATH_SIGNAL { EXIT_KILLED } else { EXIT_INTERRUPTED })
 }
 
 /// Gives the node time to write its report and exit. `None` if it is still running.

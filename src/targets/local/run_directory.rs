@@ -21,7 +21,7 @@ use std::{
 };
 
 /// The file in a run directory that lists the run's cgroups, one per line.
-pub(super) const CGROUPS: &str = "cgroups";
+pub(super) const CGROUPS_FILE: &str = "cgroups";
 
 /// The directory of a run, locked for as long as this value lives.
 pub(super) struct RunDirectory {
@@ -70,7 +70,7 @@ impl RunDirectory {
 ///
 /// # Errors
 /// When no candidate is writable. The message has the error for each of them.
-pub(super) fn base() -> Result<PathBuf, String> {
+pub(super) fn choose_base() -> Result<PathBuf, String> {
     let mut errors = Vec::new();
     let mut bases_in_memory = Vec::new();
     for path in candidate_bases() {
@@ -84,7 +84,7 @@ pub(super) fn base() -> Result<PathBuf, String> {
 }
 
 /// Returns all existing bases that may hold run directories of this user.
-pub(super) fn bases() -> Vec<PathBuf> {
+pub(super) fn existing_bases() -> Vec<PathBuf> {
     candidate_bases().into_iter().filter(|path| path.is_dir()).collect()
 }
 
@@ -131,7 +131,7 @@ fn lock_file(path: &Path, mode: FlockArg) -> io::Result<Option<Flock<fs::File>>>
 }
 
 /// Returns the run directories in `base` that no keeper has locked.
-pub(super) fn stale(base: &Path) -> Vec<PathBuf> {
+pub(super) fn stale_directories(base: &Path) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(base) else { return Vec::new() };
     let mut directories: Vec<_> = entries
         .filter_map(Result::ok)
@@ -167,7 +167,7 @@ pub(super) fn sweep(base: &Path) -> (Vec<PathBuf>, Vec<String>) {
 
     let mut removed = Vec::new();
     let mut failures = Vec::new();
-    for path in stale(base) {
+    for path in stale_directories(base) {
         match remove_with_cgroups(&path) {
             Ok(()) => removed.push(path),
             Err(error) => failures.push(format!("{}: {error}", path.display())),
@@ -177,7 +177,7 @@ pub(super) fn sweep(base: &Path) -> (Vec<PathBuf>, Vec<String>) {
 }
 
 fn remove_with_cgroups(path: &Path) -> io::Result<()> {
-    let cgroups = fs::read_to_string(path.join(CGROUPS)).unwrap_or_default();
+    let cgroups = fs::read_to_string(path.join(CGROUPS_FILE)).unwrap_or_default();
     for cgroup in cgroups.lines() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         runtime.block_on(remove_cgroup(Path::new(cgroup))).map_err(io::Error::other)?;
@@ -266,7 +266,7 @@ mod tests {
         let held = RunDirectory::create(base.path())?;
         fs::create_dir(base.path().join("run-1-1"))?;
         fs::create_dir(base.path().join("something-else"))?;
-        assert_eq!(stale(base.path()), [base.path().join("run-1-1")]);
+        assert_eq!(stale_directories(base.path()), [base.path().join("run-1-1")]);
         let (swept, failed) = sweep(base.path());
         assert_eq!(swept, [base.path().join("run-1-1")]);
         assert!(failed.is_empty(), "{failed:?}");

@@ -13,7 +13,7 @@ use std::{
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The D-Bus service, object and interface of systemd's manager.
-const MANAGER: [&str; 3] =
+const SYSTEMD_MANAGER: [&str; 3] =
     ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
 
 /// Moves the process into a new scope if it is in a login session with a user manager. The scope
@@ -49,7 +49,7 @@ fn is_login_session(cgroups: &str) -> bool {
 fn start_scope(unit: &str, pid: Pid) -> anyhow::Result<()> {
     let output = Command::new("busctl")
         .args(["--user", &format!("--timeout={}", TIMEOUT.as_secs()), "call"])
-        .args(MANAGER)
+        .args(SYSTEMD_MANAGER)
         // The method, its D-Bus signature, the unit's name, and the mode for a conflicting job.
         .args(["StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail"])
         // Three properties, each with its name, D-Bus type and value.

@@ -14,7 +14,7 @@ pub(super) const NODE_ARGUMENT: &str = "__node";
 
 /// The arguments that the keeper passes to the node.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
-pub(super) struct NodeOrders {
+pub(super) struct NodeArguments {
     /// The file descriptor to write status lines to.
     pub(super) status: i32,
     /// The keeper's PID, outside the node's PID namespace.
@@ -34,9 +34,9 @@ pub(super) static NODE: OnceLock<ThisNode> = OnceLock::new();
 
 /// The facts about the node that are known once it has started.
 pub(super) struct ThisNode {
-    pub(super) orders: NodeOrders,
+    pub(super) arguments: NodeArguments,
     /// The node's own PID, outside its PID namespace.
-    pub(super) outer_pid: Option<i32>,
+    pub(super) pid_outside_namespace: Option<i32>,
 }
 
 /// Returns the directory of this run on disk. It is removed after the run.
@@ -49,10 +49,10 @@ pub fn run_directory() -> &'static Path {
         clippy::expect_used,
         reason = "only the node has sandboxes, and everything that asks has one"
     )]
-    &NODE.get().expect("this is the node").orders.directory
+    &NODE.get().expect("this is the node").arguments.directory
 }
 
 /// Returns the reason why all processes must run as one user. `None` if there is no such limit.
 pub(super) fn single_user_reason() -> Option<&'static str> {
-    NODE.get().map(|node| node.orders.single_user.as_str()).filter(|reason| !reason.is_empty())
+    NODE.get().map(|node| node.arguments.single_user.as_str()).filter(|reason| !reason.is_empty())
 }

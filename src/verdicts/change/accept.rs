@@ -16,12 +16,12 @@ use std::{collections::BTreeSet, path::Path};
 /// The id that accepts a result or a file that could not be tested.
 const NOT_TESTED: &str = "not-tested";
 /// The id that accepts the removal of a Redis.
-const REMOVED: &str = "redis-removed";
+const REDIS_REMOVED: &str = "redis-removed";
 
 impl Changes {
     /// Returns the ids that the config file must list to accept a result: those of its causes, or
     /// else that of its guarantee or its event.
-    fn ids<'c>(&'c self, change: &'c Change) -> Vec<&'c str> {
+    fn ids_to_accept<'c>(&'c self, change: &'c Change) -> Vec<&'c str> {
         let mut causes: Vec<&str> = Vec::new();
         for index in &change.findings {
             let finding = &self.findings[*index].finding;
@@ -36,8 +36,8 @@ impl Changes {
         match (change.turn, change.after.or(change.before)) {
             // The result is that of a guarantee, whose id is the subject.
             (_, Some(Found::Standing(_))) => vec![&change.subject],
-            (Turn::Gone, _) => vec![REMOVED],
-            (Turn::Unknown, _) if !change.is_loss() => vec![NOT_TESTED],
+            (Turn::Gone, _) => vec![REDIS_REMOVED],
+            (Turn::Unknown, _) if !change.is_predicted_loss() => vec![NOT_TESTED],
             // `what` describes the event, such as `pod deleted`.
             _ if causes.is_empty() => vec![
                 Event::from_words(&change.what).map_or(change.what.as_str(), |event| event.name()),
@@ -48,7 +48,7 @@ impl Changes {
 
     /// Returns the entries that would let the change pass. Each is an id and the path of the
     /// manifests that it applies to; `None` stands for all manifests.
-    pub(crate) fn to_accept(&self, strict: bool) -> BTreeSet<(&str, Option<&str>)> {
+    pub(crate) fn suggested_accept_entries(&self, strict: bool) -> BTreeSet<(&str, Option<&str>)> {
         if self.error.is_some() {
             return BTreeSet::new();
         }
@@ -64,7 +64,7 @@ impl Changes {
                 continue;
             }
             let path = if change.system == "." { None } else { Some(change.system.as_str()) };
-            for id in self.ids(change) {
+            for id in self.ids_to_accept(change) {
                 let is_accepted_everywhere = has_untested_files && id == NOT_TESTED;
                 if !is_accepted_everywhere {
                     entries.insert((id, path));
@@ -101,7 +101,7 @@ impl Changes {
         reason_for: &impl Fn(&str, Option<&str>) -> Option<String>,
     ) -> Option<Vec<String>> {
         let mut remarks = Vec::new();
-        for id in self.ids(change) {
+        for id in self.ids_to_accept(change) {
             let reason = reason_for(id, Some(&change.system))?;
             remarks.push(format!("{id} is accepted for {}: {reason}", change.system));
         }

@@ -33,7 +33,7 @@ impl Changes {
 
     /// Marks a guarantee as undecided, because the change edits something that this scenario
     /// checks, and the scenario cannot run.
-    pub(crate) fn add_unguarded(&mut self, system: &str, result: &ScenarioResult) {
+    pub(crate) fn mark_edited_but_untested(&mut self, system: &str, result: &ScenarioResult) {
         let changes_of_guarantee = self
             .changes
             .iter_mut()
@@ -49,14 +49,17 @@ impl Changes {
             }
             change.why = vec![format!(
                 "the change edits what it checks, and it cannot run: {}",
-                result.first_line()
+                result.first_line_of_reason()
             )];
         }
     }
 
     /// Records that the deployment `follower` uses the results of `leader`.
     pub(crate) fn share_run(&mut self, leader: &str, follower: &str) {
-        self.shared.entry(leader.to_owned()).or_default().push(follower.to_owned());
+        self.deployments_sharing_results
+            .entry(leader.to_owned())
+            .or_default()
+            .push(follower.to_owned());
     }
 
     /// Whether any result is worse than at the base.

@@ -67,7 +67,7 @@ impl Changes {
     /// Adds a result for each removed Rule that has none yet. A removed Rule thus leaves the change
     /// undecided, even if none of its scenarios has run.
     pub(crate) fn add_removed_rules(&mut self) {
-        for rule in self.rules.iter().filter(|rule| rule.edit == EditKind::Removed) {
+        for rule in self.rule_edits.iter().filter(|rule| rule.edit == EditKind::Removed) {
             let RuleEdit { system, id, promise, .. } = rule;
             let has_result =
                 self.changes.iter().any(|change| change.system == *system && change.subject == *id);
@@ -108,7 +108,7 @@ impl Changes {
 
     /// The ids of the Rules that may promise less than before.
     pub(crate) fn edited_rules(&self) -> Vec<&str> {
-        self.rules
+        self.rule_edits
             .iter()
             .filter(|rule| rule.edit == EditKind::Edited)
             .map(|rule| rule.id.as_str())
@@ -117,7 +117,7 @@ impl Changes {
 
     /// Adds a remark about something that was not tested, but does not block the change. The
     /// heading of the report is then not green.
-    pub(crate) fn leave_out(&mut self, remark: String) {
+    pub(crate) fn note_untested(&mut self, remark: String) {
         self.remarks.push(remark);
         self.is_partial = true;
     }

@@ -14,7 +14,7 @@ use crate::{
     },
     survival::{
         Event,
-        events::{EventNeeds, Fills, MasterFault, PodReplacement},
+        events::{EventNeeds, FilledResource, MasterFault, PodReplacement},
         observation::ConnectionOutcome,
     },
     verdicts::{
@@ -46,22 +46,22 @@ pub(super) struct ComparedEvent {
     pub(super) event: Event,
     pub(super) result: Found,
     /// The reasons for the result, as the report shows them.
-    pub(super) why: Vec<String>,
+    pub(super) reasons: Vec<String>,
     /// The first line of the manifests that a cause points to.
     pub(super) place: Option<Place>,
     /// The event's findings, as indices into the findings of the verdict.
-    pub(super) findings: Vec<usize>,
+    pub(super) finding_indices: Vec<usize>,
     /// The ids of the event's findings that are errors.
-    pub(super) errors: Vec<String>,
+    pub(super) error_ids: Vec<String>,
     /// The ids of the event's warnings that the run proved, rather than predicted.
-    pub(super) observed: Vec<String>,
+    pub(super) observed_warning_ids: Vec<String>,
     /// For each connection, whether every attempt worked. Untested connections are missing.
-    pub(super) connections: BTreeMap<ClientAndSetting, bool>,
+    pub(super) connection_works: BTreeMap<ClientAndSetting, bool>,
     /// For each worker, whether it listens to Redis again; `None` if it was not tested. A worker is
     /// an application of the manifests that ran during the event.
-    pub(super) workers: BTreeMap<String, Option<bool>>,
+    pub(super) worker_listens: BTreeMap<String, Option<bool>>,
     /// One of the findings says that something was not tested.
-    pub(super) untested: bool,
+    pub(super) has_untested_finding: bool,
     /// Why the writes may be lost in another run, although this run kept them. A race that the user
     /// has accepted is no such reason.
     pub(super) doubt: Option<Doubt>,
@@ -70,15 +70,15 @@ pub(super) struct ComparedEvent {
     /// No write from before the event was kept.
     lost_everything: bool,
     /// Redis did not start at all, so no event was tried.
-    pub(super) unstarted: bool,
+    pub(super) never_started: bool,
     /// The user has accepted every finding that the run proved.
-    pub(super) accepted: bool,
+    pub(super) is_accepted: bool,
     /// The user has declared the Redis a cache.
-    pub(super) may_lose_data: bool,
+    pub(super) is_declared_cache: bool,
     /// The event needs several pods or a backup to restore, or runs only on request.
-    pub(super) optional: bool,
+    pub(super) is_optional: bool,
     /// The event is optional and could not be tried, although other events of this Redis were.
-    pub(super) inapplicable: bool,
+    pub(super) is_inapplicable: bool,
 }
 
 impl ComparedEvent {
@@ -88,8 +88,8 @@ impl ComparedEvent {
     }
 
     /// Returns `result`, except that a declared cache that loses writes counts as keeping them.
-    pub(super) fn for_use(&self, result: Found) -> Found {
-        if self.may_lose_data && result == Found::Fate(survival::Fate::Loses) {
+    pub(super) fn ignoring_cache_loss(&self, result: Found) -> Found {
+        if self.is_declared_cache && result == Found::Fate(survival::Fate::Loses) {
             Found::Fate(survival::Fate::Keeps)
         } else {
             result
@@ -98,30 +98,33 @@ impl ComparedEvent {
 
     /// Whether a replica took over and clients followed it.
     pub(super) fn fails_over(&self) -> bool {
-        self.event.traits().master == Some(MasterFault::Down)
+        self.event.traits().master_fault == Some(MasterFault::Down)
             && self.result == Found::Fate(survival::Fate::Keeps)
-            && self.errors.is_empty()
+            && self.error_ids.is_empty()
     }
 
     /// Whether the data of this Redis matters, and the kept writes are in doubt for a reason that
     /// the base does not have.
     pub(super) fn has_new_doubt(&self, old: Option<&Self>) -> bool {
         // A base that did not start could not show a race, so it is assumed to have had one.
-        let base_may_have_race =
-            old.is_some_and(|old| old.doubt == Some(Doubt::Race) || old.has_race || old.unstarted);
+        let base_may_have_race = old
+            .is_some_and(|old| old.doubt == Some(Doubt::Race) || old.has_race || old.never_started);
         match self.doubt {
             None => false,
             Some(Doubt::Race) if base_may_have_race => false,
-            Some(_) => !self.may_lose_data,
+            Some(_) => !self.is_declared_cache,
         }
     }
 
-    fn lost_race(&self) -> bool {
-        self.errors.iter().chain(&self.observed).any(|id| rule_ids::RACES.contains(&id.as_str()))
+    fn has_observed_race(&self) -> bool {
+        self.error_ids
+            .iter()
+            .chain(&self.observed_warning_ids)
+            .any(|id| rule_ids::RACES.contains(&id.as_str()))
     }
 
-    fn has_observed(&self, rule_id: &str) -> bool {
-        self.observed.iter().any(|id| id == rule_id)
+    fn has_observed_warning(&self, rule_id: &str) -> bool {
+        self.observed_warning_ids.iter().any(|id| id == rule_id)
     }
 
     /// Compares this result with that of the base. `old` is `None` if the base has none.
@@ -131,7 +134,7 @@ impl ComparedEvent {
         if let Some(old) = old {
             turn = self.adjust_for_causes(turn, old);
         }
-        turn = self.without_luck(turn, old);
+        turn = self.discount_luck(turn, old);
 
         match self.turn_of_workers(old) {
             Some(workers_turn) if turn != Turn::Accepted => workers_turn.min(turn),
@@ -145,29 +148,30 @@ impl ComparedEvent {
 
         // An isolated master goes on taking writes for seconds. So if only the change has a cause
         // of loss at that event, the difference is not an accident of timing.
-        let has_new_cause = old.observed.is_empty() && !self.observed.is_empty();
-        let loses_when_isolated = traits.master == Some(MasterFault::Isolated) && has_new_cause;
-        if turn == Turn::Same && !self.may_lose_data && loses_when_isolated {
+        let has_new_cause =
+            old.observed_warning_ids.is_empty() && !self.observed_warning_ids.is_empty();
+        let loses_when_isolated =
+            traits.master_fault == Some(MasterFault::Isolated) && has_new_cause;
+        if turn == Turn::Same && !self.is_declared_cache && loses_when_isolated {
             turn = Turn::Worse;
         }
 
         // The base was killed at its memory limit before it could evict keys. So a change that
         // fixes this error is better, even though it now loses keys.
-        let errors_are_fixed = self.errors.is_empty() && !old.errors.is_empty();
-        if turn == Turn::Worse && traits.fills == Some(Fills::Memory) && errors_are_fixed {
+        let errors_are_fixed = self.error_ids.is_empty() && !old.error_ids.is_empty();
+        if turn == Turn::Worse && traits.fills == Some(FilledResource::Memory) && errors_are_fixed {
             turn = Turn::Better;
         }
 
-        let syncs_less_often = self.has_observed(rule_ids::APPENDFSYNC_NO)
-            && old.has_observed(rule_ids::APPENDFSYNC_EVERYSEC);
+        let syncs_less_often = self.has_observed_warning(rule_ids::APPENDFSYNC_NO)
+            && old.has_observed_warning(rule_ids::APPENDFSYNC_EVERYSEC);
         if turn == Turn::AsBad && syncs_less_often {
             turn = Turn::Worse;
         }
 
-        let breaks_connection = self
-            .connections
-            .iter()
-            .any(|(connection, works)| !works && old.connections.get(connection) == Some(&true));
+        let breaks_connection = self.connection_works.iter().any(|(connection, works)| {
+            !works && old.connection_works.get(connection) == Some(&true)
+        });
         if turn != Turn::Accepted && breaks_connection {
             turn = Turn::Worse;
         }
@@ -176,10 +180,10 @@ impl ComparedEvent {
 
     /// Corrects a good `turn` that may be due to a lucky run. Luck does not count as an
     /// improvement.
-    fn without_luck(&self, turn: Turn, old: Option<&Self>) -> Turn {
-        let may_be_lucky = self.doubt == Some(Doubt::Race) && !self.may_lose_data;
+    fn discount_luck(&self, turn: Turn, old: Option<&Self>) -> Turn {
+        let may_be_lucky = self.doubt == Some(Doubt::Race) && !self.is_declared_cache;
         match turn {
-            Turn::Better if may_be_lucky && old.is_some_and(Self::lost_race) => Turn::AsBad,
+            Turn::Better if may_be_lucky && old.is_some_and(Self::has_observed_race) => Turn::AsBad,
             // Even an unlucky run could not be worse than a base that lost everything.
             Turn::Better if old.is_some_and(|old| old.lost_everything) => turn,
             Turn::Same | Turn::Better | Turn::New if self.has_new_doubt(old) => Turn::Unknown,
@@ -193,21 +197,21 @@ impl ComparedEvent {
     fn turn_of_workers(&self, old: Option<&Self>) -> Option<Turn> {
         let listened_before: Vec<&String> = old
             .iter()
-            .flat_map(|old| &old.workers)
+            .flat_map(|old| &old.worker_listens)
             .filter(|(_, listens)| **listens == Some(true))
             .map(|(name, _)| name)
             .collect();
         let any_stopped_listening =
-            listened_before.iter().any(|name| self.workers.get(*name) == Some(&Some(false)));
+            listened_before.iter().any(|name| self.worker_listens.get(*name) == Some(&Some(false)));
         if any_stopped_listening {
             return Some(Turn::Worse);
         }
 
         let has_newly_untested_worker =
-            listened_before.iter().any(|name| self.workers.get(*name) == Some(&None));
+            listened_before.iter().any(|name| self.worker_listens.get(*name) == Some(&None));
         let no_worker_is_tested_now =
-            !listened_before.is_empty() && self.workers.values().all(Option::is_none);
-        let is_partly_untested = self.untested && !self.workers.is_empty();
+            !listened_before.is_empty() && self.worker_listens.values().all(Option::is_none);
+        let is_partly_untested = self.has_untested_finding && !self.worker_listens.is_empty();
         if has_newly_untested_worker || no_worker_is_tested_now || is_partly_untested {
             return Some(Turn::Unknown);
         }
@@ -230,7 +234,7 @@ impl ComparedEvent {
             before,
             after: Some(self.result),
             turn,
-            why: self.why,
+            why: self.reasons,
             place: self.place,
             findings,
         }
@@ -243,18 +247,18 @@ impl ComparedEvent {
         let turn = match Turn::between(before, Some(self.result)) {
             Turn::Better => Turn::Better,
             _ => Turn::between(
-                before.map(|before| self.for_use(before)),
-                Some(self.for_use(self.result)),
+                before.map(|before| self.ignoring_cache_loss(before)),
+                Some(self.ignoring_cache_loss(self.result)),
             ),
         };
-        if self.accepted {
+        if self.is_accepted {
             return Turn::Accepted;
         }
 
-        if self.errors.is_empty() {
+        if self.error_ids.is_empty() {
             // When a pod is force-deleted, the old Redis races to save before the new one starts.
             let is_race = self.event.traits().replacement == Some(PodReplacement::Forced)
-                && self.observed == [rule_ids::PODS_OVERLAP];
+                && self.observed_warning_ids == [rule_ids::PODS_OVERLAP];
             return if turn == Turn::Worse && is_race { Turn::AsBad } else { turn };
         }
 
@@ -273,7 +277,7 @@ impl ComparedEvent {
 
         // The base has the same errors. Whether Redis recovers from them at a limit, such as a full
         // volume, is a matter of timing. Only opt-in events test such limits.
-        if turn == Turn::Worse && self.event.is_on_request() {
+        if turn == Turn::Worse && self.event.is_opt_in() {
             return Turn::AsBad;
         }
         match before {
@@ -304,7 +308,7 @@ fn summarize(
     result: &survival::Outcome<'_>,
     all_findings: &[Reported],
 ) -> ComparedEvent {
-    let finding_indices = result.explained_by(all_findings);
+    let finding_indices = result.relevant_finding_indices(all_findings);
     let findings: Vec<&Finding> =
         finding_indices.iter().map(|&index| &all_findings[index].finding).collect();
     let proven_findings: Vec<&Finding> =
@@ -329,7 +333,7 @@ fn summarize(
     let causes = collect_causes(redis, result, &findings);
 
     let optional = event.spec().needs.has_several_pods()
-        || event.is_on_request()
+        || event.is_opt_in()
         || event.spec().needs == EventNeeds::Restore;
     let any_tried = redis.results.values().any(|other| other.fate != survival::Fate::NotTried);
     // The standings after `NotProven` mean that the test was left out on purpose, broke or failed.
@@ -346,26 +350,26 @@ fn summarize(
         },
         event,
         result: Found::Fate(if is_test_broken { survival::Fate::NotTried } else { result.fate }),
-        why: causes.iter().map(ToString::to_string).chain(reason).collect(),
+        reasons: causes.iter().map(ToString::to_string).chain(reason).collect(),
         place: causes.into_iter().find_map(|cause| cause.place),
-        findings: finding_indices,
-        errors,
-        observed: ids_with_severity(&proven_findings, Severity::Warning),
-        connections: connection_results(&result.details),
-        workers: workers
-            .map(|worker| (worker.workload.clone(), worker.listens.verdict()))
+        finding_indices,
+        error_ids: errors,
+        observed_warning_ids: ids_with_severity(&proven_findings, Severity::Warning),
+        connection_works: connection_results(&result.details),
+        worker_listens: workers
+            .map(|worker| (worker.workload.clone(), worker.listens.is_listening_again()))
             .collect(),
-        untested: findings.iter().any(|finding| finding.severity == Severity::Untested),
+        has_untested_finding: findings.iter().any(|finding| finding.severity == Severity::Untested),
         doubt,
         has_race: findings.iter().copied().any(is_race),
         lost_everything: result.lost > 0 && result.lost >= result.acknowledged,
-        unstarted: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
-        accepted,
-        may_lose_data: purpose.is_some_and(|purpose| {
+        never_started: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
+        is_accepted: accepted,
+        is_declared_cache: purpose.is_some_and(|purpose| {
             purpose.kind == Use::Cache && purpose.origin == UseOrigin::Stated
         }),
-        optional,
-        inapplicable: optional && any_tried && cannot_run,
+        is_optional: optional,
+        is_inapplicable: optional && any_tried && cannot_run,
     }
 }
 

@@ -10,7 +10,7 @@ use super::{
     event_result::{ComparedEvent, EventKey, event_results},
 };
 use crate::{
-    survival::{Fate, OLD_DO_NOT_RUN},
+    survival::{Fate, OLD_MANIFESTS_DO_NOT_RUN},
     verdicts::{Reported, Verdict, finding::Finding, rule_ids},
 };
 use std::collections::BTreeMap;
@@ -40,10 +40,10 @@ impl RedisNames {
             let may_be_renamed =
                 !self.after.contains(&old.key.redis) && !self.before.contains(&new.key.redis);
             if old.key.redis == new.key.redis || may_be_renamed {
-                known_errors.extend(&old.errors);
+                known_errors.extend(&old.error_ids);
             }
         }
-        new.errors.iter().any(|id| !known_errors.contains(&id))
+        new.error_ids.iter().any(|id| !known_errors.contains(&id))
     }
 }
 
@@ -67,10 +67,13 @@ impl Changes {
         self.mark_old_findings(&finding_indices, before);
         self.note_compose(system, [before, after]);
 
-        let mut unmatched_old: BTreeMap<&EventKey, &ComparedEvent> =
-            old_results.iter().filter(|old| !old.inapplicable).map(|old| (&old.key, old)).collect();
+        let mut unmatched_old: BTreeMap<&EventKey, &ComparedEvent> = old_results
+            .iter()
+            .filter(|old| !old.is_inapplicable)
+            .map(|old| (&old.key, old))
+            .collect();
         for new in new_results {
-            if !new.inapplicable {
+            if !new.is_inapplicable {
                 let old = unmatched_old.remove(&new.key);
                 let turn = new.compare_with(old, names.has_new_error(&new, &old_results));
                 self.add_compared_event(system, old, new, turn, &finding_indices);
@@ -86,7 +89,7 @@ impl Changes {
                     "{} in {system}: {} was not tested: {}",
                     new.key.redis,
                     new.key.event,
-                    new.why.join("; ")
+                    new.reasons.join("; ")
                 ));
             }
         }
@@ -107,10 +110,10 @@ impl Changes {
         finding_indices: &[usize],
     ) {
         let mut findings: Vec<usize> =
-            new.findings.iter().map(|index| finding_indices[*index]).collect();
+            new.finding_indices.iter().map(|index| finding_indices[*index]).collect();
 
         // A result that is bad but not worse would pass, although this Redis was never tested.
-        if new.unstarted && Turn::BAD.contains(&turn) {
+        if new.never_started && Turn::BAD_BUT_NOT_WORSE.contains(&turn) {
             let not_started_index = self.add_not_started_finding(system, &new, &findings);
             findings.push(not_started_index);
             turn = Turn::Unknown;
@@ -123,7 +126,7 @@ impl Changes {
     /// Records an event that only the base has a result for.
     fn add_missing_event(&mut self, system: &str, old: &ComparedEvent, names: &RedisNames) {
         let EventKey { redis, event, .. } = &old.key;
-        let no_longer_applies = old.optional && names.after.contains(redis);
+        let no_longer_applies = old.is_optional && names.after.contains(redis);
         if no_longer_applies && !old.fails_over() {
             self.remarks
                 .push(format!("{redis} in {system}: the event \"{event}\" no longer applies"));
@@ -154,8 +157,9 @@ impl Changes {
         {
             if let Some(survival) = &scenario.survival {
                 let redis = &survival.redis;
-                self.remarks
-                    .push(format!("{redis} in {system} has no data to keep: {OLD_DO_NOT_RUN}"));
+                self.remarks.push(format!(
+                    "{redis} in {system} has no data to keep: {OLD_MANIFESTS_DO_NOT_RUN}"
+                ));
             }
         }
 
@@ -169,9 +173,9 @@ impl Changes {
             let has_new_error = upgrade_has_new_error(new, &new_results, &base_findings);
             let turn = turn_of_upgrade(new, &old_results, has_new_error);
 
-            let has_failing_client = new.connections.values().any(|works| !works);
+            let has_failing_client = new.connection_works.values().any(|works| !works);
             if turn == Turn::Same && old_results.is_empty() && has_failing_client {
-                self.leave_out(format!(
+                self.note_untested(format!(
                     "a client in {system} fails; run gate without --event to see whether it \
                      worked before"
                 ));
@@ -182,7 +186,8 @@ impl Changes {
                 Turn::Worse | Turn::Accepted => Found::Fate(Fate::Keeps),
                 _ => new.result,
             };
-            let findings = new.findings.iter().map(|index| finding_indices[*index]).collect();
+            let findings =
+                new.finding_indices.iter().map(|index| finding_indices[*index]).collect();
             self.changes.push(new.clone().into_change(system, Some(before), turn, findings));
         }
     }
@@ -232,7 +237,7 @@ fn upgrade_has_new_error(
             known_ids.push(&finding.id);
         }
     }
-    new.errors.iter().any(|id| !known_ids.contains(&id) || id == rule_ids::CAUSE_UNKNOWN)
+    new.error_ids.iter().any(|id| !known_ids.contains(&id) || id == rule_ids::CAUSE_UNKNOWN)
 }
 
 /// Compares the upgrade of one Redis with a rollout of the same Redis in the base.
@@ -246,15 +251,15 @@ fn turn_of_upgrade(
         .filter(|old| old.is_rollout() && old.key.redis == new.key.redis)
         .collect();
     let base_keeps_writes = old_rollouts.iter().any(|old| old.result == Found::Fate(Fate::Keeps));
-    let is_bad = new.for_use(new.result).is_bad();
+    let is_bad = new.ignoring_cache_loss(new.result).is_bad();
 
-    if new.accepted {
+    if new.is_accepted {
         Turn::Accepted
     } else if has_new_error || (base_keeps_writes && is_bad) {
         Turn::Worse
-    } else if new.result.rank().is_none() || new.untested {
+    } else if new.result.rank().is_none() || new.has_untested_finding {
         Turn::Unknown
-    } else if is_bad || !new.errors.is_empty() {
+    } else if is_bad || !new.error_ids.is_empty() {
         Turn::AsBad
     } else if new.has_new_doubt(old_rollouts.first().copied()) {
         Turn::Unknown

@@ -16,7 +16,7 @@ impl Changes {
 
     /// Lists the Redis workloads and guarantees that have one of these turns, each once. An
     /// untested Redis is followed by its first reason.
-    fn subjects(&self, turns: &[Turn]) -> String {
+    fn list_subjects(&self, turns: &[Turn]) -> String {
         let mut seen_names: Vec<String> = Vec::new();
         let mut entries: Vec<String> = Vec::new();
         for change in self.turned(turns) {
@@ -25,7 +25,7 @@ impl Changes {
                 continue;
             }
 
-            let reason = match self.why_open(change) {
+            let reason = match self.undecided_reason(change) {
                 Some(reason) => format!(" ({})", self.in_input_terms(&change.system, reason)),
                 None => String::new(),
             };
@@ -37,7 +37,7 @@ impl Changes {
 
     /// Returns, in one line, why a result leaves the change undecided. Returns `None` if the result
     /// is decided, or if no reason is known.
-    fn why_open<'c>(&'c self, change: &'c Change) -> Option<&'c str> {
+    fn undecided_reason<'c>(&'c self, change: &'c Change) -> Option<&'c str> {
         let mut findings = change.findings.iter().map(|index| &self.findings[*index].finding);
         let untested_text = findings
             .find(|finding| finding.severity == Severity::Untested)
@@ -67,12 +67,12 @@ impl Changes {
             return error.clone();
         }
 
-        let worse_subjects = self.subjects(&[Turn::Worse]);
-        let bad_subjects = self.subjects(&Turn::BAD);
+        let worse_subjects = self.list_subjects(&[Turn::Worse]);
+        let bad_subjects = self.list_subjects(&Turn::BAD_BUT_NOT_WORSE);
 
         // The undecided results come first, and then the manifests that have no results.
         let mut untested = self.undecided.clone();
-        let undecided_subjects = self.subjects(&Turn::OPEN);
+        let undecided_subjects = self.list_subjects(&Turn::UNDECIDED);
         if !undecided_subjects.is_empty() {
             untested.insert(0, undecided_subjects);
         }
@@ -107,14 +107,14 @@ impl Changes {
             return "nothing that Redis needs has changed".into();
         }
         if self.turned(&[Turn::Accepted]).next().is_some() {
-            let accepted = self.subjects(&[Turn::Accepted]);
+            let accepted = self.list_subjects(&[Turn::Accepted]);
             return format!("nothing got worse but what was accepted: {accepted}");
         }
         if bad_subjects.is_empty() {
             return "nothing got worse".into();
         }
 
-        let why = if self.subjects(&[Turn::AsBad]).is_empty() {
+        let why = if self.list_subjects(&[Turn::AsBad]).is_empty() {
             "it is new"
         } else {
             "the change did not cause it"

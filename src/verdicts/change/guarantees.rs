@@ -10,8 +10,8 @@
 
 use super::{Change, Changes, Found, Turn};
 use crate::verdicts::{
-    BLOCKED, Outcome, Qualifier, Reported, ScenarioResult, Standing, Verdict, finding::Finding,
-    mask_numbered_words,
+    BLOCKED_PREFIX, Outcome, Qualifier, Reported, ScenarioResult, Standing, Verdict,
+    finding::Finding, mask_numbered_words,
 };
 use std::collections::BTreeSet;
 
@@ -24,21 +24,21 @@ pub(crate) struct GuaranteeRuns<'v> {
     /// manifests.
     pub(crate) replaced: &'v Verdict,
     /// Whether a failure counts as worse even if the base does not have its guarantee.
-    pub(crate) new_must_hold: bool,
+    pub(crate) new_guarantees_must_hold: bool,
 }
 
 /// The result of one scenario on the new manifests, and how it compares with the base.
-struct Judged<'v> {
+struct ComparedScenario<'v> {
     turn: Turn,
     result: &'v ScenarioResult,
     /// The scenario is the base's form of one that the change edits or removes.
     is_replaced: bool,
 }
 
-impl Judged<'_> {
+impl ComparedScenario<'_> {
     /// Returns a key that sorts the worst scenario first. Among scenarios with the same turn, those
     /// that did not pass come first, and among these the ones that were not blocked.
-    fn rank(&self) -> (Turn, bool, bool) {
+    fn sort_key(&self) -> (Turn, bool, bool) {
         (self.turn, self.result.outcome == Outcome::Passed, self.result.is_blocked())
     }
 }
@@ -79,8 +79,8 @@ impl Changes {
         runs: &GuaranteeRuns<'_>,
     ) {
         let id = first_scenario.guarantee.as_str();
-        let before = standing(runs.before, id).map(Found::Standing);
-        let after = standing(runs.after, id).map(Found::Standing);
+        let before = guarantee_standing(runs.before, id).map(Found::Standing);
+        let after = guarantee_standing(runs.after, id).map(Found::Standing);
 
         // The guarantee counts as removed, unless a scenario gives it another turn below.
         let mut change = Change {
@@ -89,7 +89,7 @@ impl Changes {
             ..Change::for_removed_rule(system, id, &first_scenario.promise)
         };
 
-        let worst = runs.judge(id).into_iter().min_by_key(Judged::rank);
+        let worst = runs.compare_scenarios(id).into_iter().min_by_key(ComparedScenario::sort_key);
         if let Some(worst) = worst
             && (after.is_some() || worst.turn == Turn::Worse)
         {
@@ -99,7 +99,7 @@ impl Changes {
 
         let new_caveats = runs.new_qualifiers(id);
         if !new_caveats.is_empty() {
-            self.leave_out(format!(
+            self.note_untested(format!(
                 "{id} in {system} proved less after the change: {}",
                 Vec::from_iter(new_caveats).join("; ")
             ));
@@ -107,7 +107,12 @@ impl Changes {
     }
 
     /// Gives `change` the turn, location and reason of the scenario that decides its guarantee.
-    fn apply_worst_scenario(&mut self, change: &mut Change, worst: &Judged<'_>, after: &Verdict) {
+    fn apply_worst_scenario(
+        &mut self,
+        change: &mut Change,
+        worst: &ComparedScenario<'_>,
+        after: &Verdict,
+    ) {
         let result = worst.result;
         change.turn = worst.turn;
         change.place = result.manifests.first().cloned();
@@ -116,9 +121,10 @@ impl Changes {
         }
 
         let is_blocked = result.is_blocked()
-            || after.bypassed_fault().is_some_and(|(bypassing, _)| std::ptr::eq(bypassing, result));
+            || after.bypassed_crash().is_some_and(|(bypassing, _)| std::ptr::eq(bypassing, result));
         if is_blocked {
-            let blocker = Finding::blocker(result.first_line(), change.place.clone());
+            let blocker =
+                Finding::blocking_fault(result.first_line_of_reason(), change.place.clone());
             let index = self.add_finding(Reported::new(blocker, &change.system, None));
             change.findings.push(index);
         }
@@ -126,14 +132,16 @@ impl Changes {
         if is_blocked || result.outcome != Outcome::Passed {
             let base_prefix =
                 if worst.is_replaced { "with the scenario of the base: " } else { "" };
-            let blocked_prefix = if is_blocked { BLOCKED } else { "" };
+            let blocked_prefix = if is_blocked { BLOCKED_PREFIX } else { "" };
             let place_suffix = match change.place.as_ref().map(ToString::to_string) {
-                Some(place) if !result.first_line().contains(&place) => format!(" ({place})"),
+                Some(place) if !result.first_line_of_reason().contains(&place) => {
+                    format!(" ({place})")
+                }
                 _ => String::new(),
             };
             change.why.push(format!(
                 "{base_prefix}{blocked_prefix}{}{place_suffix}",
-                result.first_line()
+                result.first_line_of_reason()
             ));
         }
     }
@@ -141,32 +149,32 @@ impl Changes {
 
 impl<'v> GuaranteeRuns<'v> {
     /// Compares each scenario of the guarantee with its counterpart in the base.
-    fn judge(&self, id: &str) -> Vec<Judged<'v>> {
+    fn compare_scenarios(&self, id: &str) -> Vec<ComparedScenario<'v>> {
         let mut judged = Vec::new();
 
-        let mut unmatched_old: Vec<&ScenarioResult> = scenarios(self.before, id);
+        let mut unmatched_old: Vec<&ScenarioResult> = scenarios_of_guarantee(self.before, id);
         unmatched_old.retain(|old| counterpart(self.after, old).is_none());
-        for result in scenarios(self.after, id) {
+        for result in scenarios_of_guarantee(self.after, id) {
             let turn = match counterpart(self.before, result) {
                 Some(old) => turn_of_scenario(old, result),
                 None => self.turn_of_new(result, &mut unmatched_old),
             };
-            judged.push(Judged { turn, result, is_replaced: false });
+            judged.push(ComparedScenario { turn, result, is_replaced: false });
         }
 
-        for result in scenarios(self.replaced, id) {
+        for result in scenarios_of_guarantee(self.replaced, id) {
             if let Some(turn) = self.turn_of_replaced(result) {
-                judged.push(Judged { turn, result, is_replaced: true });
+                judged.push(ComparedScenario { turn, result, is_replaced: true });
             }
         }
 
-        if let Some((result, _)) = self.after.bypassed_fault()
+        if let Some((result, _)) = self.after.bypassed_crash()
             && result.guarantee == id
         {
-            let was_bad = self.before.bypassed_fault().is_some()
-                || standing(self.before, id) == Some(Standing::Violated);
+            let was_bad = self.before.bypassed_crash().is_some()
+                || guarantee_standing(self.before, id) == Some(Standing::Violated);
             let turn = if was_bad { Turn::AsBad } else { self.turn_of_new_failure(id) };
-            judged.push(Judged { turn, result, is_replaced: false });
+            judged.push(ComparedScenario { turn, result, is_replaced: false });
         }
         judged
     }
@@ -180,7 +188,9 @@ impl<'v> GuaranteeRuns<'v> {
 
         if old.outcome == Outcome::Passed || fails_earlier(old, result) {
             Some(turn_of_scenario(old, result))
-        } else if fails_alike(old, result) && old.first_line() != result.first_line() {
+        } else if fails_alike(old, result)
+            && old.first_line_of_reason() != result.first_line_of_reason()
+        {
             // The same step now fails with another message, and the edit may hide that failure.
             Some(Turn::Unknown)
         } else {
@@ -193,7 +203,7 @@ impl<'v> GuaranteeRuns<'v> {
     /// `nothing restarted`.
     fn new_qualifiers(&self, id: &str) -> BTreeSet<String> {
         let mut summaries = BTreeSet::new();
-        for new in scenarios(self.after, id) {
+        for new in scenarios_of_guarantee(self.after, id) {
             // If a scenario had to run twice, its caveats are due to the machine, not the change.
             if new.outcome != Outcome::Passed || new.retried.is_some() {
                 continue;
@@ -222,9 +232,10 @@ impl<'v> GuaranteeRuns<'v> {
     /// form, and the old one is taken off the list.
     fn turn_of_new(&self, new: &ScenarioResult, unmatched_old: &mut Vec<&ScenarioResult>) -> Turn {
         let id = &new.guarantee;
-        let base_standing = standing(self.before, id);
+        let base_standing = guarantee_standing(self.before, id);
         let has_failed = new.outcome.standing() == Standing::Violated;
-        let ends_alike = |old: &&ScenarioResult| fails_alike(old, new) || has_same_gap(old, new);
+        let ends_alike =
+            |old: &&ScenarioResult| fails_alike(old, new) || are_untested_alike(old, new);
         if let Some(index) = unmatched_old.iter().position(ends_alike) {
             unmatched_old.swap_remove(index);
             return if has_failed { Turn::AsBad } else { Turn::Same };
@@ -240,14 +251,14 @@ impl<'v> GuaranteeRuns<'v> {
                 Turn::Unknown
             }
             // Standings sort with the best first.
-            _ if standing(self.after, id) < base_standing => Turn::Better,
+            _ if guarantee_standing(self.after, id) < base_standing => Turn::Better,
             _ => Turn::Same,
         }
     }
 
     /// Judges a failure that has no counterpart in the base.
     fn turn_of_new_failure(&self, id: &str) -> Turn {
-        if self.new_must_hold || standing(self.before, id).is_some() {
+        if self.new_guarantees_must_hold || guarantee_standing(self.before, id).is_some() {
             Turn::Worse
         } else {
             Turn::NewAndBad
@@ -261,7 +272,7 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
     let base_hid_missing_proof = old.is_blocked() && new.outcome.standing() == Standing::NotProven;
     if fails_earlier(old, new) {
         Turn::Worse
-    } else if base_hid_missing_proof || has_same_gap(old, new) {
+    } else if base_hid_missing_proof || are_untested_alike(old, new) {
         Turn::Same
     } else {
         Turn::between(
@@ -288,25 +299,26 @@ fn fails_earlier(old: &ScenarioResult, new: &ScenarioResult) -> bool {
 
 /// Whether both scenarios are untested for the same reason. This is not the case if `new` ran
 /// twice: a second attempt shows that the reason lies in the machine, and will not last.
-fn has_same_gap(old: &ScenarioResult, new: &ScenarioResult) -> bool {
+fn are_untested_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     match (&old.outcome, &new.outcome) {
         (Outcome::Unsupported { .. }, Outcome::Unsupported { .. }) => true,
         (Outcome::Skipped { .. }, Outcome::Skipped { .. })
         | (Outcome::Broken { .. }, Outcome::Broken { .. }) => {
             new.retried.is_none()
-                && mask_numbered_words(old.first_line()) == mask_numbered_words(new.first_line())
+                && mask_numbered_words(old.first_line_of_reason())
+                    == mask_numbered_words(new.first_line_of_reason())
         }
         _ => false,
     }
 }
 
-fn scenarios<'v>(verdict: &'v Verdict, id: &str) -> Vec<&'v ScenarioResult> {
+fn scenarios_of_guarantee<'v>(verdict: &'v Verdict, id: &str) -> Vec<&'v ScenarioResult> {
     verdict.scenarios.iter().filter(|result| result.guarantee == id).collect()
 }
 
 /// Finds the same scenario and repetition in another verdict.
 fn counterpart<'v>(verdict: &'v Verdict, result: &ScenarioResult) -> Option<&'v ScenarioResult> {
-    scenarios(verdict, &result.guarantee).into_iter().find(|other| {
+    scenarios_of_guarantee(verdict, &result.guarantee).into_iter().find(|other| {
         other.feature == result.feature
             && other.scenario == result.scenario
             && other.repetition == result.repetition
@@ -314,8 +326,8 @@ fn counterpart<'v>(verdict: &'v Verdict, result: &ScenarioResult) -> Option<&'v 
 }
 
 /// Returns the status of a guarantee, or `None` if the verdict does not have it.
-fn standing(verdict: &Verdict, id: &str) -> Option<Standing> {
-    if verdict.bypassed_fault().is_some_and(|(result, _)| result.guarantee == id) {
+fn guarantee_standing(verdict: &Verdict, id: &str) -> Option<Standing> {
+    if verdict.bypassed_crash().is_some_and(|(result, _)| result.guarantee == id) {
         return Some(Standing::Violated);
     }
     verdict

@@ -12,7 +12,7 @@ const APPLYING: &str = "applying the change";
 
 impl Change {
     /// Whether this result was added for a predicted loss, and does not come from a run.
-    pub(crate) fn is_loss(&self) -> bool {
+    pub(crate) fn is_predicted_loss(&self) -> bool {
         self.what == APPLYING
     }
 }
@@ -21,7 +21,7 @@ impl Changes {
     /// Adds the finding for a predicted loss. Unless the user has accepted the finding, an error
     /// fails the change, and the severity `Untested` leaves it undecided. A warning gets no result
     /// of its own.
-    pub(crate) fn add_loss(&mut self, mut reported: Reported) {
+    pub(crate) fn add_predicted_loss(&mut self, mut reported: Reported) {
         let Reported { finding, system, of_compose: is_from_compose, .. } = &mut reported;
         if *is_from_compose {
             self.of_compose.insert(system.clone());

@@ -88,21 +88,21 @@ pub enum Turn {
 
 impl Turn {
     /// The turns of results that are bad, but that the change did not make worse.
-    const BAD: [Self; 2] = [Self::AsBad, Self::NewAndBad];
+    const BAD_BUT_NOT_WORSE: [Self; 2] = [Self::AsBad, Self::NewAndBad];
     /// The turns of results that leave the effect on the data unknown.
-    const OPEN: [Self; 2] = [Self::Unknown, Self::Gone];
+    const UNDECIDED: [Self; 2] = [Self::Unknown, Self::Gone];
 
     /// Whether this turn fails the change. With `strict`, every bad result does, even one that the
     /// base has too.
     #[must_use]
     pub fn fails(self, strict: bool) -> bool {
-        self == Self::Worse || (strict && Self::BAD.contains(&self))
+        self == Self::Worse || (strict && Self::BAD_BUT_NOT_WORSE.contains(&self))
     }
 
     /// Whether this turn leaves the change undecided.
     #[must_use]
     pub fn is_open(self) -> bool {
-        Self::OPEN.contains(&self)
+        Self::UNDECIDED.contains(&self)
     }
 
     /// Compares two results. `None` means that the version lacks the event or guarantee.
@@ -170,9 +170,9 @@ impl Change {
 #[non_exhaustive]
 pub struct Changes {
     /// The differences between the manifests, one line each.
-    pub(crate) changed: Vec<String>,
+    pub(crate) manifest_differences: Vec<String>,
     /// The Rules that the change adds, edits or removes.
-    pub(crate) rules: Vec<RuleEdit>,
+    pub(crate) rule_edits: Vec<RuleEdit>,
     /// Something was not tested, and only a remark or a warning says so.
     pub(crate) is_partial: bool,
     /// The compared events and guarantees, in the order of the run.
@@ -189,11 +189,11 @@ pub struct Changes {
     /// The systems that are Compose files.
     pub of_compose: BTreeSet<String>,
     /// The indices of the findings that the base has too.
-    pub(crate) old: BTreeSet<usize>,
+    pub(crate) old_finding_indices: BTreeSet<usize>,
     /// The tests that had not run when the gate ended early.
     pub(crate) not_run: Vec<NotRun>,
     /// For each deployment that ran, the other deployments that share its results.
-    pub(crate) shared: BTreeMap<String, Vec<String>>,
+    pub(crate) deployments_sharing_results: BTreeMap<String, Vec<String>>,
 }
 
 impl Changes {
@@ -202,7 +202,12 @@ impl Changes {
         self.add_events(system, before, after);
         self.add_guarantees(
             system,
-            &GuaranteeRuns { before, after, replaced: &Verdict::default(), new_must_hold: false },
+            &GuaranteeRuns {
+                before,
+                after,
+                replaced: &Verdict::default(),
+                new_guarantees_must_hold: false,
+            },
         );
     }
 
@@ -210,7 +215,7 @@ impl Changes {
     fn note_compose(&mut self, system: &str, verdicts: [&Verdict; 2]) {
         let is_of_compose = verdicts
             .iter()
-            .flat_map(|verdict| verdict.events())
+            .flat_map(|verdict| verdict.event_results())
             .any(|(_, survival)| survival.details.of_compose);
         if is_of_compose {
             self.of_compose.insert(system.to_owned());

@@ -19,7 +19,8 @@ impl Changes {
         let base_findings = base.findings();
         for index in indices {
             let new = &self.findings[*index].finding;
-            let is_in_base = base_findings.iter().any(|old| repeats(new, &old.finding, base));
+            let is_in_base =
+                base_findings.iter().any(|old| is_repeat_of_base(new, &old.finding, base));
 
             // This finding says that the restart which applies the change loses the data. That is
             // nothing new if both versions lose the data whenever the pod is replaced.
@@ -28,14 +29,14 @@ impl Changes {
                 && base_findings.iter().any(|old| old.finding.subject == new.subject);
 
             if is_in_base || is_usual_restart_loss {
-                self.old.insert(*index);
+                self.old_finding_indices.insert(*index);
             }
         }
     }
 
     /// Whether the base also has the finding with this index.
-    pub(crate) fn is_old(&self, index: usize) -> bool {
-        self.old.contains(&index)
+    pub(crate) fn is_old_finding(&self, index: usize) -> bool {
+        self.old_finding_indices.contains(&index)
     }
 
     /// Returns the indices of the findings that a report shows: those that are new or accepted, and
@@ -55,7 +56,7 @@ impl Changes {
             // A warning that is only predicted does not explain a result.
             let is_cause = finding.basis == Basis::Observed || finding.severity > Severity::Warning;
             let explains_result = is_cause && of_deciding_results.contains(&index);
-            if !self.is_old(index) || finding.accepted.is_some() || explains_result {
+            if !self.is_old_finding(index) || finding.accepted.is_some() || explains_result {
                 shown.push(index);
             }
         }
@@ -64,7 +65,7 @@ impl Changes {
 }
 
 /// Whether `new` is the same finding as `old` of the base, and no more severe.
-fn repeats(new: &Finding, old: &Finding, base: &Verdict) -> bool {
+fn is_repeat_of_base(new: &Finding, old: &Finding, base: &Verdict) -> bool {
     if !old.has_cause_of(new) || old.severity < new.severity {
         return false;
     }

@@ -38,7 +38,7 @@ impl Changes {
         // The events that run only on request are too costly to repeat, and their comparison
         // already allows for races.
         let event = Event::from_words(&change.what);
-        if event.is_some_and(Event::is_on_request) {
+        if event.is_some_and(Event::is_opt_in) {
             return false;
         }
 
@@ -62,7 +62,7 @@ impl Changes {
 
     /// Adds a remark that names the possible races at `indices`. They were not repeated and stay
     /// regressions, because another regression has already decided the exit code.
-    pub(crate) fn add_unrepeated(&mut self, indices: impl Iterator<Item = usize>) {
+    pub(crate) fn note_unrepeated_races(&mut self, indices: impl Iterator<Item = usize>) {
         let changes = indices.map(|index| &self.changes[index]);
         let names: BTreeSet<String> = changes
             .map(|change| self.in_input_terms(&change.system, change.short_name()))
@@ -77,7 +77,7 @@ impl Changes {
 
     /// Withdraws the regression at `index`, unless `repeated` has it too. `repeated` compares a new
     /// run of both versions.
-    pub(crate) fn confirm(&mut self, index: usize, repeated: &Self) {
+    pub(crate) fn withdraw_unless_repeated(&mut self, index: usize, repeated: &Self) {
         let change = &self.changes[index];
         let (turn, explanation) = match repeated.turn_of(change) {
             Some(Turn::Worse) => return,

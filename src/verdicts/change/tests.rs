@@ -314,7 +314,7 @@ fn a_possible_race_blocks_only_if_it_repeats(
     let mut changes = compared(&of(Fate::Keeps), &of(Fate::Loses));
     assert!(changes.possible_races("k8s", |_| true).is_empty());
     assert_eq!(changes.possible_races("k8s", |_| false), [0]);
-    changes.confirm(0, &compared(&of(before), &of(after)));
+    changes.withdraw_unless_repeated(0, &compared(&of(before), &of(after)));
     assert_eq!(
         (changes.exit(false).exit, changes.remarks.is_empty()),
         (exit, exit == Exit::Violated)
@@ -349,7 +349,7 @@ fn every_block_names_the_entry_that_accepts_it() {
         ),
     ] {
         changes.accept(|id, _| (id == "another").then(|| "agreed".into()));
-        assert_eq!(changes.to_accept(false), [entry].into());
+        assert_eq!(changes.suggested_accept_entries(false), [entry].into());
         changes.accept(|id, path| ((id, path) == entry).then(|| "agreed".into()));
         let ending = changes.exit(true);
         assert!(

@@ -231,7 +231,7 @@ fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
 #[test]
 #[ignore = "slow: runs a Redis Cluster"]
 fn a_set_up_that_keeps_running_after_up_qualifies_the_pass() {
-    cluster(Some(&format!("{CREATE}; exec sleep 600")))
+    cluster(Some(&format!("until {CREATE}; do sleep 1; done; exec sleep 600")))
         .run("verify . --event all-pods-deleted --format json")
         .is(0, &["started service join again, and it had not exited"]);
 }

@@ -56,52 +56,52 @@ pub(super) struct PasswordSearch {
 
 impl PasswordSearch {
     /// Searches a value and everything below it. `name` is the field that has it.
-    pub(super) fn value(&mut self, name: &str, value: &Value) {
+    pub(super) fn search_value(&mut self, name: &str, value: &Value) {
         match value {
-            Value::String(text) => self.field(name, text),
+            Value::String(text) => self.search_field(name, text),
             // A variable never refers to a number in JSON.
             Value::Number(number) if confidence(name) > Confidence::None => {
-                self.add(name, &number.to_string());
+                self.add_candidate(name, &number.to_string());
             }
             Value::Array(items) => {
-                self.arguments(items.iter());
+                self.search_arguments(items.iter());
                 for item in items {
-                    self.value(name, item);
+                    self.search_value(name, item);
                 }
             }
-            Value::Object(fields) => self.object(name, fields),
+            Value::Object(fields) => self.search_object(name, fields),
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
     }
 
-    fn object(&mut self, name: &str, fields: &Map<String, Value>) {
+    fn search_object(&mut self, name: &str, fields: &Map<String, Value>) {
         // A variable or an HTTP header has its name beside its value.
         let variable = field_or_null(fields, "name").as_str().unwrap_or(name);
         if let Some(key) = field_or_null(fields, "valueFrom")["configMapKeyRef"]["key"].as_str() {
             // Write the reference as a shell would, so that `follow_references` finds the key.
-            self.add(variable, &format!("$(cat /{key})"));
+            self.add_candidate(variable, &format!("$(cat /{key})"));
         }
 
         if let Some(command) = field_or_null(fields, "command").as_array()
             && let Some(args) = field_or_null(fields, "args").as_array()
         {
-            self.arguments(command.iter().chain(args));
+            self.search_arguments(command.iter().chain(args));
         }
 
         let kind = field_or_null(fields, "kind").as_str();
         for (key, field) in fields {
             match (kind, key.as_str()) {
-                (Some("Secret"), "data") => self.entries(field, DataField::SecretBase64),
-                (Some("Secret"), "stringData") => self.entries(field, DataField::SecretText),
-                (_, "binaryData") => self.entries(field, DataField::ConfigMapBase64),
-                (_, "value") => self.value(variable, field),
-                _ => self.value(key, field),
+                (Some("Secret"), "data") => self.search_entries(field, DataField::SecretBase64),
+                (Some("Secret"), "stringData") => self.search_entries(field, DataField::SecretText),
+                (_, "binaryData") => self.search_entries(field, DataField::ConfigMapBase64),
+                (_, "value") => self.search_value(variable, field),
+                _ => self.search_value(key, field),
             }
         }
     }
 
     /// Searches the entries of a Secret, or the binary entries of a ConfigMap.
-    fn entries(&mut self, entries: &Value, data_field: DataField) {
+    fn search_entries(&mut self, entries: &Value, data_field: DataField) {
         let Some(entries) = entries.as_object() else { return };
         for (key, entry) in entries {
             let Some(text) = scalar(entry) else { continue };
@@ -115,7 +115,7 @@ impl PasswordSearch {
             };
 
             if let Ok(text) = std::str::from_utf8(&bytes) {
-                self.field(key, text);
+                self.search_field(key, text);
             }
             if data_field != DataField::ConfigMapBase64 {
                 self.secret_values.push(bytes);
@@ -124,7 +124,7 @@ impl PasswordSearch {
     }
 
     /// Searches a list as if it were a command line.
-    fn arguments<'v>(&mut self, items: impl Iterator<Item = &'v Value>) {
+    fn search_arguments<'v>(&mut self, items: impl Iterator<Item = &'v Value>) {
         let words: Vec<String> = items.filter_map(scalar).collect();
         if words.len() > 1 {
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -133,7 +133,7 @@ impl PasswordSearch {
     }
 
     /// Searches the text of one field.
-    fn field(&mut self, name: &str, text: &str) {
+    fn search_field(&mut self, name: &str, text: &str) {
         if self.searched.get(name).is_some_and(|texts| texts.contains(text)) {
             return;
         }
@@ -142,17 +142,17 @@ impl PasswordSearch {
         if text.trim_start().starts_with(['{', '['])
             && let Ok(json) = serde_json::from_str(text)
         {
-            return self.value(name, &json);
+            return self.search_value(name, &json);
         }
 
         if text.contains("://") {
             self.secret_values.extend(webhooks::secrets(name, text).into_iter().map(Vec::from));
         }
         if !text.trim().contains('\n') {
-            self.add(name, text.trim());
+            self.add_candidate(name, text.trim());
         }
         if let Some(variable) = name.strip_suffix("_FILE") {
-            self.add(variable, &format!("$(cat {text})"));
+            self.add_candidate(variable, &format!("$(cat {text})"));
         }
         if text.contains([' ', '\t', '=', ':', '>', '$', '/', '(']) {
             self.candidates.extend(candidates(&[text]));
@@ -160,7 +160,7 @@ impl PasswordSearch {
     }
 
     /// Adds a candidate, with the confidence that its name suggests.
-    fn add(&mut self, name: &str, value: &str) {
+    fn add_candidate(&mut self, name: &str, value: &str) {
         self.candidates.push(PossiblePassword {
             name: name.to_owned(),
             value: value.to_owned(),

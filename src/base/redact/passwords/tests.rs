@@ -167,7 +167,7 @@ fn a_password_in_source_code_is_hidden_and_the_code_stays() {
     ];
     for line in lines {
         assert_eq!(
-            Redactor::default().source(&line.replace('§', "open sesame")),
+            Redactor::default().redact_source(&line.replace('§', "open sesame")),
             line.replace('§', REDACTED)
         );
     }
@@ -301,7 +301,7 @@ fn the_whole_value_is_hidden_and_what_follows_it_stays() {
     ];
     for (line, password) in lines {
         assert_eq!(
-            Redactor::default().source(&line.replace('§', password)),
+            Redactor::default().redact_source(&line.replace('§', password)),
             line.replace('§', REDACTED)
         );
     }
@@ -318,7 +318,7 @@ fn a_password_is_hidden_as_programs_cut_it() {
 fn source_lines_keep_the_words_that_the_objects_use() {
     let redactor = knowing(&json!({"image": "getorchard/web"}));
     assert_eq!(
-        redactor.source("image: getorchard/web\npassword: orchard"),
+        redactor.redact_source("image: getorchard/web\npassword: orchard"),
         "image: getorchard/web\npassword: [redacted]"
     );
 }

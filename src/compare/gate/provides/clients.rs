@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let mut losses = clients_that_leave(redis);
     losses.extend(clients_without_address(redis));
-    losses.extend(clients_without_mention(redis));
+    losses.extend(clients_without_inline_address(redis));
     losses
 }
 
@@ -113,7 +113,7 @@ fn is_for_cache(connection: &AppConnection) -> bool {
 fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let new_workloads = redis.pair.new.state.rendered.set.workloads();
     let remaining_workloads: BTreeSet<String> =
-        new_workloads.map(|workload| workload.object.subject()).collect();
+        new_workloads.map(|workload| workload.object.report_name()).collect();
 
     let mut losses = Vec::new();
     for old in redis.old_connections() {
@@ -142,7 +142,7 @@ fn possible_replacements<'r>(
     old: &AppConnection,
 ) -> Vec<&'r AppConnection> {
     // `clients_that_leave` reports an external address if data stays behind.
-    let is_external_reported = redis.severity_of_leaving().is_some() && !is_for_cache(old);
+    let is_external_reported = redis.severity_of_abandoning_data().is_some() && !is_for_cache(old);
     let before = &redis.pair.old.state.applications.connections;
 
     let mut replacements = Vec::new();
@@ -164,7 +164,7 @@ fn is_same_setting(old: &AppConnection, new: &AppConnection) -> bool {
 
 /// Does the same as [`clients_without_address`] for the clients whose address is not a setting: it
 /// is in a script, or in a file of another format.
-fn clients_without_mention(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
+fn clients_without_inline_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let DeploymentPair { old, new, .. } = redis.pair;
     let old_routes = routes_to(old, redis.old);
     let new_routes = routes_to(new, redis.new);
@@ -194,7 +194,7 @@ fn clients_without_mention(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
         }
 
         let Some(object) = new.index.get(workload) else { continue };
-        let client_name = object.subject();
+        let client_name = object.report_name();
         let address =
             client.addresses.iter().find(|address| has_service(&old_routes, &address.service));
         if let Some(address) = address

@@ -17,7 +17,7 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-const MIGRATE: &str = "Migrate the data first, and then accept this finding.";
+const MIGRATION_ADVICE: &str = "Migrate the data first, and then accept this finding.";
 
 /// Returns the losses of data of each Redis of the base.
 pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
@@ -63,7 +63,7 @@ fn needs_migration(redis: &Redis, text: String) -> PredictedLoss {
         &id.workload,
         id.place.clone(),
         text,
-        MIGRATE,
+        MIGRATION_ADVICE,
     )
 }
 
@@ -222,7 +222,7 @@ fn loss_of_removal(
             "Annotate it with `{annotation}` in an earlier change. Or migrate the data, and \
              accept this finding."
         ),
-        None => MIGRATE.to_owned(),
+        None => MIGRATION_ADVICE.to_owned(),
     };
     PredictedLoss::new(VOLUME_REPLACED, Severity::Untested, redis, place, text, &fix)
 }

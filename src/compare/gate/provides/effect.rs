@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// variables.
 pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let changed_config_names =
-        changed_configuration(&pair.old.state.needed, &pair.new.state.needed);
+        changed_configuration(&pair.old.state.needed_objects, &pair.new.state.needed_objects);
     let mut losses = Vec::new();
     for server in pair.new.roles.servers() {
         losses.extend(not_restarted(pair, &server.id, &changed_config_names));
@@ -101,7 +101,7 @@ fn stale_until_restart(
     let unit = if workload.is_of_compose() { "container" } else { "pod" };
     let text = format!(
         "The change restarts no {unit} of {}, so it {effect} until its next restart.",
-        workload.subject()
+        workload.report_name()
     );
     let fix = if workload.is_of_compose() {
         "Run `docker compose restart` for it after the rollout."

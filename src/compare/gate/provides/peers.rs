@@ -13,7 +13,7 @@ const MAX_CASES: usize = 2_000;
 #[derive(Default)]
 pub(super) struct AdmittedSources {
     /// Whether every source is admitted.
-    pub(super) anyone: bool,
+    pub(super) admits_all: bool,
     /// For each peer, its requirements on the labels of a pod and of its namespace.
     pods: Vec<Vec<Value>>,
     /// The `ipBlock` of each peer that has one.
@@ -40,13 +40,13 @@ impl AdmittedSources {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        !self.anyone && self.pods.is_empty() && self.blocks.is_empty()
+        !self.admits_all && self.pods.is_empty() && self.blocks.is_empty()
     }
 
     /// Whether these peers are certain to admit every source that the `other` ones admit.
     pub(super) fn covers(&self, other: &Self) -> bool {
-        if self.anyone || other.anyone {
-            return self.anyone;
+        if self.admits_all || other.admits_all {
+            return self.admits_all;
         }
 
         other.pods.iter().all(|peer| self.covers_pods(peer))
@@ -76,12 +76,13 @@ impl AdmittedSources {
 
             let key = json::text(next_requirement, "/key");
             for label in distinct_labels(key, peers.iter().flatten().copied().chain(wanted)) {
-                let is_wanted_pod = remaining(wanted.iter(), key, &label).is_some();
+                let is_wanted_pod = remaining_requirements(wanted.iter(), key, &label).is_some();
                 if !is_wanted_pod {
                     continue;
                 }
-                let still_possible =
-                    peers.iter().filter_map(|peer| remaining(peer.iter().copied(), key, &label));
+                let still_possible = peers
+                    .iter()
+                    .filter_map(|peer| remaining_requirements(peer.iter().copied(), key, &label));
                 cases.push(still_possible.collect());
             }
         }
@@ -151,7 +152,7 @@ fn distinct_labels<'v>(
 
 /// Checks a `label` against the requirements on its `key`. Returns the requirements on other keys,
 /// or `None` if the label fails the check.
-fn remaining<'v>(
+fn remaining_requirements<'v>(
     requirements: impl Iterator<Item = &'v Value>,
     key: &str,
     label: &Map<String, Value>,

@@ -36,7 +36,7 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
 
     let workload = view.workload(&redis.new.server.id.workload)?;
     let pod = PolicyPod::for_workload(&view.index, &workload);
-    let policy = *pod.policies(&view.index, Direction::Ingress).first()?;
+    let policy = *pod.isolating_policies(&view.index, Direction::Ingress).first()?;
     let place = Some(policy.place_of("/spec/ingress"));
     let key = policy.key();
     let fewer_or_other = if before.covers(&after) { "fewer" } else { "other" };
@@ -69,7 +69,7 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
 fn changed_plugin_policy(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     let before = plugin_policies(&redis.pair.old, redis.old);
     let after = plugin_policies(&redis.pair.new, redis.new);
-    if after.is_empty() && admitted_sources(&redis.pair.new, redis.new)?.anyone {
+    if after.is_empty() && admitted_sources(&redis.pair.new, redis.new)?.admits_all {
         return None;
     }
 
@@ -134,19 +134,19 @@ fn admitted_sources(view: &DeploymentView<'_>, redis: &Redis) -> Option<Admitted
     let server = &redis.server;
     let workload = view.workload(&server.id.workload)?;
     let pod = PolicyPod::for_workload(&view.index, &workload);
-    let policies = pod.policies(&view.index, Direction::Ingress);
+    let policies = pod.isolating_policies(&view.index, Direction::Ingress);
     let mut ports = vec![server.port];
     ports.extend(server.tls.as_ref().map(|tls| tls.port));
 
     let mut admitted = AdmittedSources::default();
-    admitted.anyone = policies.is_empty();
+    admitted.admits_all = policies.is_empty();
     for rule in policies.iter().flat_map(|policy| json::list(&policy.json, "/spec/ingress")) {
         if !ports.iter().any(|port| pod.has_port_in(rule, *port)) {
             continue;
         }
 
         let peers = json::list(rule, "/from");
-        admitted.anyone |= peers.is_empty();
+        admitted.admits_all |= peers.is_empty();
         for peer in peers {
             admitted.add(peer, workload.object.namespace());
         }

@@ -29,7 +29,7 @@ const POD_REFERENCES: [(&str, &str); 3] = [
 struct ReferenceResolver<'v> {
     view: &'v DeploymentView<'v>,
     /// The objects that an operator makes, each with the custom resource that asks for it.
-    makers: BTreeMap<ObjectKey, SecretGenerator>,
+    generated_secrets: BTreeMap<ObjectKey, SecretGenerator>,
     /// The workloads that run Redis or Sentinel.
     servers: BTreeSet<&'v ObjectKey>,
 }
@@ -38,7 +38,7 @@ impl<'v> ReferenceResolver<'v> {
     fn new(view: &'v DeploymentView<'v>) -> Self {
         Self {
             view,
-            makers: SecretGenerator::find_all(view.index.manifests),
+            generated_secrets: SecretGenerator::find_all(view.index.manifests),
             servers: view.roles.servers().map(|server| &server.id.workload).collect(),
         }
     }
@@ -62,25 +62,29 @@ impl<'v> ReferenceResolver<'v> {
             return Some(object);
         }
 
-        let generator = self.makers.get(key).filter(|generator| !generator.keeps_secret)?;
+        let generator =
+            self.generated_secrets.get(key).filter(|generator| !generator.keeps_secret)?;
         self.view.index.manifests.objects.get(generator.index)
     }
 
     /// Whether a file has the object, or an operator makes it.
-    fn has(&self, key: &ObjectKey) -> bool {
-        self.view.index.get(key).is_some() || self.makers.contains_key(key)
+    fn provides(&self, key: &ObjectKey) -> bool {
+        self.view.index.get(key).is_some() || self.generated_secrets.contains_key(key)
     }
 
     /// Whether the manifests show if this TLS file exists.
-    fn knows(&self, file: &TlsFile) -> bool {
+    fn can_check_tls_file(&self, file: &TlsFile) -> bool {
         self.view.index.get(&file.holder).is_some()
-            || self.makers.get(&file.holder).is_some_and(|generator| generator.lists(&file.entry))
+            || self
+                .generated_secrets
+                .get(&file.holder)
+                .is_some_and(|generator| generator.lists_entry(&file.entry))
     }
 
     /// Whether the referenced object has the key that the reference needs. Returns `None` if the
     /// manifests say nothing about the object.
-    fn meets(&self, reference: &WorkloadReference) -> Option<bool> {
-        reference.is_met(&self.view.index, &self.makers)
+    fn is_satisfied(&self, reference: &WorkloadReference) -> Option<bool> {
+        reference.is_satisfied_by(&self.view.index, &self.generated_secrets)
     }
 }
 
@@ -111,7 +115,7 @@ struct RedisRelevance<'r> {
     /// The objects that a server refers to in either version.
     used_by_servers: BTreeSet<ObjectKey>,
     /// The names of the settings through which a client connects in either version.
-    settings: BTreeSet<&'r str>,
+    connection_settings: BTreeSet<&'r str>,
 }
 
 impl<'r> RedisRelevance<'r> {
@@ -125,7 +129,7 @@ impl<'r> RedisRelevance<'r> {
             let connections = &version.view.state.applications.connections;
             settings.extend(connections.iter().map(|connection| &*connection.setting));
         }
-        Self { base: old.view, used_by_servers, settings }
+        Self { base: old.view, used_by_servers, connection_settings: settings }
     }
 
     /// Whether a server uses the referenced object too, or a name shows that the reference is about
@@ -144,7 +148,7 @@ impl<'r> RedisRelevance<'r> {
     }
 
     fn is_for_redis(&self, name: &str) -> bool {
-        mentions_redis(name) || self.settings.contains(name)
+        mentions_redis(name) || self.connection_settings.contains(name)
     }
 }
 
@@ -187,12 +191,14 @@ fn broken_references<'v>(
             if !relevance.matters(&reference) {
                 continue;
             }
-            let missing = match new.meets(&reference) {
+            let missing = match new.is_satisfied(&reference) {
                 Some(true) => None,
                 Some(false) => missing_key(old, new, workload, &reference),
                 // In the remaining cases, the new manifests lack the whole object.
                 None if is_made_elsewhere(pair, &reference.to) => None,
-                None if old.meets(&reference).is_some() => removed_object(pair, old, &reference.to),
+                None if old.is_satisfied(&reference).is_some() => {
+                    removed_object(pair, old, &reference.to)
+                }
                 None => redirected_reference(old, new, workload, &reference.to),
             };
             let Some(MissingReference { severity, description, fix }) = missing else { continue };
@@ -223,7 +229,7 @@ fn missing_key(
 ) -> Option<MissingReference> {
     let WorkloadReference { to, entry, .. } = reference;
     let is_same = |other: &WorkloadReference| other.to == *to && other.entry == *entry;
-    let is_lost = match old.meets(reference) {
+    let is_lost = match old.is_satisfied(reference) {
         // The base had the key.
         Some(true) => true,
         // The reference was broken in the base already.
@@ -267,7 +273,10 @@ fn is_made_elsewhere(pair: &DeploymentPair<'_>, key: &ObjectKey) -> bool {
 /// Whether the object is a custom resource of an unknown kind for Secrets, and mentions this name.
 fn may_make_secret(object: &Object, name: &str) -> bool {
     let is_custom = !is_built_in(object.api_version());
-    if !is_custom || !object.kind().contains("Secret") || SecretGenerator::knows(object.kind()) {
+    if !is_custom
+        || !object.kind().contains("Secret")
+        || SecretGenerator::supports_kind(object.kind())
+    {
         return false;
     }
 
@@ -292,11 +301,11 @@ fn redirected_reference(
 
     let replaced = old_references
         .iter()
-        .filter(|reference| reference.to.kind == key.kind && old.meets(reference).is_some())
+        .filter(|reference| reference.to.kind == key.kind && old.is_satisfied(reference).is_some())
         .find(|reference| new_references.iter().all(|kept| kept.to != reference.to))?;
 
     // A Secret may leave the files on purpose, as with the `existingSecret` of a chart.
-    let severity = if key.kind == "Secret" && new.meets(replaced).is_none() {
+    let severity = if key.kind == "Secret" && new.is_satisfied(replaced).is_none() {
         Severity::Warning
     } else {
         Severity::Untested
@@ -349,14 +358,14 @@ fn unproven_certificates(
     let old_files: BTreeSet<TlsFile> =
         old_servers.flat_map(|server| TlsFile::for_server(&pair.old.index, server)).collect();
     let is_removed_by_change = |holder: &ObjectKey| {
-        old.has(holder) && !new.has(holder) && !is_made_elsewhere(pair, holder)
+        old.provides(holder) && !new.provides(holder) && !is_made_elsewhere(pair, holder)
     };
 
     let mut losses = Vec::new();
     for server in pair.new.roles.servers() {
         let unproven = TlsFile::for_server(&pair.new.index, server)
             .into_iter()
-            .filter(|file| !new.knows(file))
+            .filter(|file| !new.can_check_tls_file(file))
             .find(|file| !old_files.contains(file) || is_removed_by_change(&file.holder));
         let Some(TlsFile { holder, entry, .. }) = unproven else { continue };
 

@@ -21,7 +21,7 @@ use crate::{
     survival::run::peers,
     verdicts::{
         finding::Severity,
-        rule_ids::{CLIENT_LEAVES_DATA, WAY_CLOSED},
+        rule_ids::{CLIENT_LEAVES_DATA, ROUTE_CLOSED},
     },
 };
 
@@ -75,7 +75,7 @@ impl ComparedRedis<'_> {
     ) -> PredictedLoss {
         let id = &self.new.server.id;
         let place = place.unwrap_or_else(|| id.place.clone());
-        PredictedLoss::new(WAY_CLOSED, severity, &id.workload, place, text, fix)
+        PredictedLoss::new(ROUTE_CLOSED, severity, &id.workload, place, text, fix)
     }
 
     /// Returns the connections that reach this Redis in the base. A connection has a `dial`, which
@@ -252,7 +252,7 @@ impl ComparedRedis<'_> {
             return None;
         }
 
-        let calls = self.pair.new.calls().iter().filter(|call| call.names(route));
+        let calls = self.pair.new.host_calls().iter().filter(|call| call.names_service(route));
         calls
             .filter(|call| service.is_none() || call.port == Some(route.port))
             .min_by_key(|call| !call.is_certain)
@@ -264,9 +264,9 @@ impl ComparedRedis<'_> {
         let new_routes = routes_to(&self.pair.new, self.new);
         let own_workload = &self.new.server.id.workload;
 
-        let calls = self.pair.new.calls();
+        let calls = self.pair.new.host_calls();
         for call in calls.iter().filter(|call| call.workload != *own_workload) {
-            for route in new_routes.iter().filter(|route| call.names(route)) {
+            for route in new_routes.iter().filter(|route| call.names_service(route)) {
                 let has_port = match call.port {
                     Some(port) => port == route.port,
                     // A command that does not show its port still uses one of the base.
@@ -282,7 +282,7 @@ impl ComparedRedis<'_> {
 
     /// Returns how much it matters that clients no longer find the data of this Redis, or `None` if
     /// it keeps no data for them.
-    pub(super) fn severity_of_leaving(&self) -> Option<Severity> {
+    pub(super) fn severity_of_abandoning_data(&self) -> Option<Severity> {
         let is_cache = self.usage.kind() == Some(Use::Cache)
             || self.pair.caches.contains(&self.old.server.id.workload);
         if is_cache || !self.old.data.volume.outlives_the_pod() {
@@ -297,8 +297,8 @@ impl ComparedRedis<'_> {
     /// Returns the loss for clients that leave the data of this Redis behind, or `None` if it keeps
     /// no data. `cause` is the first sentence of the finding.
     pub(super) fn data_left_behind(&self, cause: &str, place: Place) -> Option<PredictedLoss> {
-        let redis = self.pair.old.index.get(&self.old.server.id.workload)?.subject();
-        let severity = self.severity_of_leaving()?;
+        let redis = self.pair.old.index.get(&self.old.server.id.workload)?.report_name();
+        let severity = self.severity_of_abandoning_data()?;
 
         let is_queue = self.usage.kind() == Some(Use::Queue);
         let data_stays = if is_queue { "Queued jobs stay" } else { "The data stays" };
@@ -329,7 +329,7 @@ fn known_port(redis: &Redis) -> Option<u16> {
 }
 
 fn has_published_port(view: &DeploymentView<'_>, redis: &Redis) -> bool {
-    view.index.get(&redis.server.id.workload).and_then(Object::open_port).is_some()
+    view.index.get(&redis.server.id.workload).and_then(Object::published_redis_port_place).is_some()
 }
 
 fn is_cluster_ip(service: &Object) -> bool {

@@ -25,8 +25,8 @@ pub(super) struct DeploymentView<'s> {
     /// Tells which objects the deployment tool deletes when another version is applied.
     pub(super) applied: AppliedObjects,
     config: Config,
-    /// The result of [`Self::calls`], computed on first use.
-    calls: OnceCell<Vec<HostCall>>,
+    /// The result of [`Self::host_calls`], computed on first use.
+    host_calls: OnceCell<Vec<HostCall>>,
 }
 
 impl<'s> DeploymentView<'s> {
@@ -40,17 +40,17 @@ impl<'s> DeploymentView<'s> {
             index,
             applied: AppliedObjects::new(side, &state.rendered),
             config: side.config.clone(),
-            calls: OnceCell::new(),
+            host_calls: OnceCell::new(),
         }
     }
 
     /// Returns the hosts that the commands of containers name. The commands of Redis and Sentinel
     /// are left out, because a run tests those.
-    pub(super) fn calls(&self) -> &[HostCall] {
+    pub(super) fn host_calls(&self) -> &[HostCall] {
         let containers =
             self.index.manifests.workloads().flat_map(|workload| workload.containers());
         let other_containers = containers.filter(|container| !self.is_server(container));
-        self.calls.get_or_init(|| {
+        self.host_calls.get_or_init(|| {
             other_containers
                 .flat_map(|container| HostCall::for_container(&self.index, &container))
                 .collect()

@@ -28,7 +28,7 @@ const MAX_LINES_PER_GROUP: usize = 6;
 /// A longer list of names is shortened to its first name and a count.
 const MAX_LISTED_NAMES: usize = 3;
 /// The text for a deployment that differs although its objects are equal.
-const NO_EDIT: &str = "the same objects, with other clients, upgrade steps, guarantees or \
+const SAME_OBJECTS_TEXT: &str = "the same objects, with other clients, upgrade steps, guarantees or \
                        settings of the config file";
 
 /// One edit, with all objects, files and deployments that have it.
@@ -45,7 +45,7 @@ struct SummaryLine {
 
 /// Returns the lines of the summary for these sets.
 pub(super) fn summarise(sides: &[ComparedSide<'_>; 2], sets: &[ComparedSet]) -> Vec<String> {
-    let mut sets: Vec<&ComparedSet> = sets.iter().filter(|set| set.has_other_content()).collect();
+    let mut sets: Vec<&ComparedSet> = sets.iter().filter(|set| set.content_differs()).collect();
     if sets.is_empty() {
         return Vec::new();
     }
@@ -66,7 +66,7 @@ pub(super) fn summarise(sides: &[ComparedSide<'_>; 2], sets: &[ComparedSet]) -> 
     // Only a system shows the edits of clients. Such an edit explains why its deployments differ,
     // so the vague line is not needed.
     if lines.iter().any(|line| line.is_of_system) {
-        lines.retain(|line| line.edit.text != NO_EDIT);
+        lines.retain(|line| line.edit.text != SAME_OBJECTS_TEXT);
     }
     format_lines(&lines)
 }
@@ -79,12 +79,12 @@ fn redactor_for(sides: &[ComparedSide<'_>; 2], sets: &[&ComparedSet]) -> Redacto
             releases.register_secrets(&redactor);
         }
 
-        let mut chart_options = side.listing.charts.as_ref().clone();
+        let mut chart_options = side.listing_options.charts.as_ref().clone();
         for state in sets.iter().flat_map(|set| &set.states[side.version.side]) {
             let objects =
                 if state.has_guarantees { state.rendered.set.as_ref() } else { &state.running };
-            objects.teach_secrets_under(&redactor, side.version.root());
-            state.rendered.subject.teach_secrets(&redactor);
+            objects.register_secrets_under(&redactor, side.version.root());
+            state.rendered.subject.register_secrets(&redactor);
             chart_options.values.extend(state.values.clone());
         }
         chart_options.register_secrets(&redactor, side.version.root());
@@ -97,7 +97,7 @@ fn edits_of_set(set: &ComparedSet, redactor: &Redactor) -> Vec<ObjectEdit> {
         [Some(old), Some(new)] => {
             let old_objects = objects_to_compare(old, new);
             let new_objects = objects_to_compare(new, old);
-            objects::edits(old_objects, new_objects, &new.redis, redactor)
+            objects::edits(old_objects, new_objects, &new.redis_workloads, redactor)
         }
         // Only a system has `rules`. A change may declare a system without editing its manifests.
         _ if set.rules.is_some() => Vec::new(),
@@ -113,7 +113,7 @@ fn edits_of_set(set: &ComparedSet, redactor: &Redactor) -> Vec<ObjectEdit> {
     };
 
     if edits.is_empty() && !set.has_guarantees() {
-        return vec![ObjectEdit { text: NO_EDIT.into(), ..ObjectEdit::default() }];
+        return vec![ObjectEdit { text: SAME_OBJECTS_TEXT.into(), ..ObjectEdit::default() }];
     }
     edits
 }
@@ -121,10 +121,10 @@ fn edits_of_set(set: &ComparedSet, redactor: &Redactor) -> Vec<ObjectEdit> {
 /// Returns the edit "WORKLOAD is `outcome`" for each Redis of a deployment.
 fn edit_for_each_redis(state: &DeploymentState, outcome: &str) -> Vec<ObjectEdit> {
     let mut edits = Vec::new();
-    for object in &state.needed.objects {
-        if state.redis.contains(&object.key().to_string()) {
+    for object in &state.needed_objects.objects {
+        if state.redis_workloads.contains(&object.key().to_string()) {
             let text = format!(" is {outcome}");
-            edits.push(ObjectEdit { subject: object.subject(), text, ..ObjectEdit::default() });
+            edits.push(ObjectEdit { subject: object.report_name(), text, ..ObjectEdit::default() });
         }
     }
     edits
@@ -138,10 +138,14 @@ fn objects_to_compare(state: &DeploymentState, other: &DeploymentState) -> Manif
         return state.rendered.set.as_ref().clone();
     }
 
-    let mut set = state.needed.clone();
+    let mut set = state.needed_objects.clone();
     let index = ObjectIndex::new(&state.rendered.set);
-    let needed_only_by_other =
-        other.needed.objects.iter().map(Object::key).filter(|key| state.needed.get(key).is_none());
+    let needed_only_by_other = other
+        .needed_objects
+        .objects
+        .iter()
+        .map(Object::key)
+        .filter(|key| state.needed_objects.get(key).is_none());
     set.objects.extend(needed_only_by_other.filter_map(|key| index.get(&key).cloned()));
     set
 }
@@ -191,27 +195,27 @@ fn add_edit(
     }
 
     let line = &mut lines[position];
-    push_new(&mut line.subjects, subject);
+    push_if_absent(&mut line.subjects, subject);
     if let Some(file) = file {
-        push_new(&mut line.files, file.display().to_string());
+        push_if_absent(&mut line.files, file.display().to_string());
     }
     // The manifests of a system are also compared as plain deployments. A line lists only sets of
     // one kind, so that it does not name the same manifests twice.
     if line.is_of_system == set.has_guarantees() {
-        push_new(&mut line.deployments, name_with_switches(set));
+        push_if_absent(&mut line.deployments, name_with_switches(set));
     }
 }
 
 /// Returns the name of a set, followed by the `--set` arguments if it is a variant of a chart.
 fn name_with_switches(set: &ComparedSet) -> String {
     let mut name = set.name.clone();
-    for switch in set.states[Side::Change].iter().flat_map(|state| &state.switches) {
+    for switch in set.states[Side::Change].iter().flat_map(|state| &state.set_arguments) {
         name = format!("{name} --set={switch}");
     }
     name
 }
 
-fn push_new(names: &mut Vec<String>, name: String) {
+fn push_if_absent(names: &mut Vec<String>, name: String) {
     if !names.contains(&name) {
         names.push(name);
     }

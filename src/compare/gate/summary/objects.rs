@@ -10,11 +10,11 @@
 
 use super::{fields::FieldEdit, text};
 use crate::{
-    base::redact::{Redactor, is_switch, names::resembles},
+    base::redact::{Redactor, is_switch, names::resembles_secret_name},
     compare::gate::version::Side,
     manifest::{
         ManifestSet, Object, ObjectIndex, ObjectKey, Place,
-        compose::{BOUND_PATH, CONTAINER_LAYER},
+        compose::{BOUND_PATH_ANNOTATION, CONTAINER_LAYER},
     },
 };
 use serde_json::Value;
@@ -89,7 +89,7 @@ pub(super) fn edits(
     let sets = [old, new].map(without_name_hashes);
     let indexes = sets.each_ref().map(ObjectIndex::new);
     let keys = differing_keys(&indexes);
-    let hides_checksums = keys.iter().any(|key| holds_entries(&key.kind));
+    let hides_checksums = keys.iter().any(|key| is_config_map_or_secret(&key.kind));
 
     let mut ranked = Vec::new();
     for key in &keys {
@@ -146,7 +146,7 @@ fn compose_only_edits(old: &ManifestSet, new: &ManifestSet) -> Vec<ObjectEdit> {
         ];
         for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
             edits.push(ObjectEdit {
-                subject: service.subject(),
+                subject: service.report_name(),
                 text: format!(": {key} is edited"),
                 ..ObjectEdit::default()
             });
@@ -155,7 +155,7 @@ fn compose_only_edits(old: &ManifestSet, new: &ManifestSet) -> Vec<ObjectEdit> {
     edits
 }
 
-fn holds_entries(kind: &str) -> bool {
+fn is_config_map_or_secret(kind: &str) -> bool {
     matches!(kind, "ConfigMap" | "Secret")
 }
 
@@ -164,7 +164,7 @@ fn holds_entries(kind: &str) -> bool {
 fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
     let mut taken_keys: BTreeSet<ObjectKey> = set.objects.iter().map(Object::key).collect();
     let mut written_names = BTreeMap::new();
-    for object in set.objects.iter().filter(|object| holds_entries(object.kind())) {
+    for object in set.objects.iter().filter(|object| is_config_map_or_secret(object.kind())) {
         let Some((stem, suffix)) = object.name().rsplit_once('-') else { continue };
         let is_hash = suffix.len() == HASH_LENGTH
             && suffix.chars().all(|letter| HASH_LETTERS.contains(letter));
@@ -192,7 +192,7 @@ fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
 /// generated for a Compose project and has no counterpart in the Compose file.
 fn subject_of(object: &Object, is_compose_project: bool) -> Option<String> {
     if !is_compose_project || object.is_of_compose() {
-        return Some(object.subject());
+        return Some(object.report_name());
     }
     match object.kind() {
         "PersistentVolumeClaim" => Some(format!("volume {}", object.written_name())),
@@ -221,7 +221,7 @@ fn written_fields(objects: [Option<&Object>; 2], hides_checksums: bool) -> Vec<F
     fields
         .retain(|field| !field.values.into_iter().flatten().any(|value| value == CONTAINER_LAYER));
     // This annotation holds the path of a bind-mounted file. A file that only moved is unchanged.
-    fields.retain(|field| field.name != BOUND_PATH);
+    fields.retain(|field| field.name != BOUND_PATH_ANNOTATION);
     if hides_checksums {
         fields.retain(|field| {
             let is_added_or_removed = field.values.contains(&None);
@@ -285,7 +285,7 @@ fn describe_values(object: &Object, field: &FieldEdit<'_>, redactor: &Redactor) 
     if may_be_secret(object, field) {
         return Vec::new();
     }
-    text::edits(&redactor.source(&old), &redactor.source(&new))
+    text::edits(&redactor.redact_source(&old), &redactor.redact_source(&new))
 }
 
 /// Strips the prefix that most fields share off a path.
@@ -298,7 +298,7 @@ fn short_path(path: &str) -> &str {
 fn may_be_secret(object: &Object, field: &FieldEdit<'_>) -> bool {
     let pointer = &field.pointers[Side::Change];
     let is_opaque = pointer.contains("/annotations") || pointer.starts_with("/binaryData");
-    if object.kind().contains("Secret") || is_opaque || resembles(field.name) {
+    if object.kind().contains("Secret") || is_opaque || resembles_secret_name(field.name) {
         return true;
     }
 
@@ -367,8 +367,8 @@ mod tests {
         let [old, new] = [POD, &POD.replace(from, to)]
             .map(|text| ManifestSet::parse(text, "a.yaml").expect("a set"));
         let redactor = Redactor::default();
-        old.teach_secrets(&redactor);
-        new.teach_secrets(&redactor);
+        old.register_secrets(&redactor);
+        new.register_secrets(&redactor);
         assert_eq!(differences(&old, &new, &redactor), [format!("Pod default/a: {line}")]);
     }
 

@@ -77,7 +77,7 @@ fn describe_edit(old: &[&str], new: &[&str]) -> String {
     let old_words = &old[start..old_end];
     let new_words = &new[start..new_end];
     if start == 0 || (is_whole_option(old_words) && is_whole_option(new_words)) {
-        return format!("{} → {}", shown(old_words), shown(new_words));
+        return format!("{} → {}", join_for_display(old_words), join_for_display(new_words));
     }
 
     // The context goes back to the last option, but by a few words at most.
@@ -86,11 +86,16 @@ fn describe_edit(old: &[&str], new: &[&str]) -> String {
     if old_words.is_empty() || new_words.is_empty() {
         return format!(
             "{} → {}",
-            shown(&old[context_start..old_end]),
-            shown(&new[context_start..new_end])
+            join_for_display(&old[context_start..old_end]),
+            join_for_display(&new[context_start..new_end])
         );
     }
-    format!("{} {} → {}", shown(&old[context_start..start]), shown(old_words), shown(new_words))
+    format!(
+        "{} {} → {}",
+        join_for_display(&old[context_start..start]),
+        join_for_display(old_words),
+        join_for_display(new_words)
+    )
 }
 
 /// Whether the words need no context, because they are none or begin with an option.
@@ -99,7 +104,7 @@ fn is_whole_option(words: &[&str]) -> bool {
 }
 
 /// Joins the words, and cuts a long text off.
-fn shown(words: &[&str]) -> String {
+fn join_for_display(words: &[&str]) -> String {
     let text = words.join(" ");
     if text.is_empty() {
         "nothing".to_owned()

@@ -335,7 +335,7 @@ fn replace_value(text: &str, node: &SyntaxNode, value: &Value, style: FileStyle)
     }
 
     // A script is a multi-line string, which is written as a block scalar.
-    let has_script = style::has_script(value);
+    let has_script = style::has_block_scalar(value);
     let script_replaces_flow = node.is_flow && has_script;
     let prefers_block = is_block_collection || script_replaces_flow || node.range.is_empty();
     let ends_line = text[end..].lines().next().is_none_or(str::is_empty);
@@ -391,7 +391,7 @@ fn add_map_key(
     }
 
     let indent = map.indent();
-    let added = if map.children.iter().any(is_filled_flow_map) && !style::has_script(&field) {
+    let added = if map.children.iter().any(is_filled_flow_map) && !style::has_block_scalar(&field) {
         format!("\n{:indent$}{inline_field}", "")
     } else {
         style.fields(&field, indent)

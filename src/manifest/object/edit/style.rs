@@ -110,11 +110,11 @@ fn first_relative_indent(
 }
 
 /// Whether the value contains a multi-line string that is written as a block scalar.
-pub(super) fn has_script(value: &Value) -> bool {
+pub(super) fn has_block_scalar(value: &Value) -> bool {
     match value {
         Value::String(text) => fits_block_scalar(text),
-        Value::Array(items) => items.iter().any(has_script),
-        Value::Object(fields) => fields.values().any(has_script),
+        Value::Array(items) => items.iter().any(has_block_scalar),
+        Value::Object(fields) => fields.values().any(has_block_scalar),
         _ => false,
     }
 }

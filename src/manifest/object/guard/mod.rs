@@ -24,7 +24,7 @@ use std::{
 const MIB: usize = 1 << 20;
 
 /// The longest allowed chain of references. Readers recurse along the chain.
-const MAX_CHAIN: usize = 32;
+const MAX_CHAIN_LENGTH: usize = 32;
 
 /// A resource that reading uses up. Each has its own limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl Cost {
 pub(crate) enum GuardError {
     #[error("refers back to itself")]
     Cycle,
-    #[error("has references more than {MAX_CHAIN} levels deep")]
+    #[error("has references more than {MAX_CHAIN_LENGTH} levels deep")]
     TooDeep,
     #[error("expands to more than {}", .0.limit_in_words())]
     TooLarge(Cost),
@@ -124,7 +124,7 @@ impl Guard {
     }
 
     fn descend(&self, target_hash: Option<u64>) -> Result<Self, GuardError> {
-        if self.chain.len() == MAX_CHAIN {
+        if self.chain.len() == MAX_CHAIN_LENGTH {
             self.budget.exceeded.get_or_init(|| GuardError::TooDeep);
         }
         self.check()?;
@@ -177,7 +177,7 @@ impl Guard {
 /// Returns the absolute path of a file or folder, with all links resolved. A path that does not
 /// exist is returned unchanged.
 pub(crate) fn canonical_path(path: &Path) -> PathBuf {
-    BaseFolder::CURRENT.real(path)
+    BaseFolder::CURRENT.canonicalize(path)
 }
 
 /// Calls `read` once for `start` and for each path that `read` returns, depth first.
@@ -193,7 +193,7 @@ pub(crate) fn traverse(
     let mut targets_by_path: HashMap<PathBuf, Vec<PathBuf>> = HashMap::new();
 
     while let Some((path, parent_guard)) = pending.pop() {
-        let guard = match parent_guard.follow(root.real(&path)) {
+        let guard = match parent_guard.follow(root.canonicalize(&path)) {
             Ok(guard) => guard,
             Err(GuardError::Cycle) => continue,
             Err(error) => return Err(error.at(Place::of_file(&path))),

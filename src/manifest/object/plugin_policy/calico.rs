@@ -83,8 +83,8 @@ fn field_covers(
     traffic: &Traffic<'_>,
 ) -> Match {
     let (source, destination) = match traffic.direction {
-        Direction::Ingress => (traffic.peer, Some(traffic.own)),
-        Direction::Egress => (Some(traffic.own), traffic.peer),
+        Direction::Ingress => (traffic.peer, Some(traffic.own_pod)),
+        Direction::Egress => (Some(traffic.own_pod), traffic.peer),
     };
     let ports = list(value, "/ports");
 

@@ -10,11 +10,11 @@ use std::ops::Not;
 pub(crate) const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 
 /// Substrings of the names of the labels that controllers add to pods.
-const ADDED_LABELS: [&str; 2] = ["kubernetes.io/pod-", "job-name"];
+const CONTROLLER_LABEL_PARTS: [&str; 2] = ["kubernetes.io/pod-", "job-name"];
 
 /// Whether a controller adds this label, so that it is missing from the pod template.
-pub(in crate::manifest::object) fn is_added_later(label: &str) -> bool {
-    ADDED_LABELS.iter().any(|part| label.contains(part))
+pub(in crate::manifest::object) fn is_added_by_controller(label: &str) -> bool {
+    CONTROLLER_LABEL_PARTS.iter().any(|part| label.contains(part))
 }
 
 /// A three-valued answer to whether a selector or rule applies. `min` is "and", and `max` is "or".
@@ -96,7 +96,7 @@ impl<'a> PolicyPod<'a> {
     pub(super) fn label(&self, key: &str) -> LabelValue<'a> {
         match self.labels.get(key).and_then(Value::as_str) {
             Some(value) => LabelValue::Is(value),
-            None if is_added_later(key) => LabelValue::Unknown,
+            None if is_added_by_controller(key) => LabelValue::Unknown,
             None => LabelValue::Absent,
         }
     }

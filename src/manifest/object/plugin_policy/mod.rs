@@ -43,7 +43,7 @@ pub(super) fn effect(policies: &[&Object], traffic: &Traffic<'_>) -> PolicyEffec
     let mut combined = PolicyEffect::default();
     for policy in policies {
         for spec in specs(policy) {
-            let applies = spec_applies(policy, spec, traffic.own, traffic.direction);
+            let applies = spec_applies(policy, spec, traffic.own_pod, traffic.direction);
             if applies == Match::No {
                 continue;
             }

@@ -36,7 +36,7 @@ pub(super) fn may_hold_name_server(namespace: Option<&str>) -> bool {
 pub(in crate::manifest::object) struct Traffic<'t> {
     pub(in crate::manifest::object) direction: Direction,
     /// The pod whose policies are evaluated.
-    pub(in crate::manifest::object) own: &'t PolicyPod<'t>,
+    pub(in crate::manifest::object) own_pod: &'t PolicyPod<'t>,
     /// The other pod. `None` for the name server, whose labels depend on the cluster.
     pub(in crate::manifest::object) peer: Option<&'t PolicyPod<'t>>,
     pub(in crate::manifest::object) protocol: &'static str,

@@ -7,10 +7,10 @@
 pub(super) mod quotes;
 
 use super::{
-    error::TEMPLATE,
+    error::TEMPLATE_HINT,
     guard::{Cost, Guard},
     json::bytes,
-    pointer::FEW_KEYS,
+    pointer::MAX_KEYS_FOR_LINEAR_SEARCH,
     scalar,
     tree::{
         MAX_DEPTH, YamlContent, YamlEntry, YamlError, YamlKey, YamlMark, YamlNode, limit_error,
@@ -186,7 +186,7 @@ fn compose_documents(
             event => composer.handle_structure(&event, YamlMark::from_marker(&span.start))?,
         }
     }
-    Ok((documents, composer.remarks))
+    Ok((documents, composer.warnings))
 }
 
 /// Expands the tree of a document into JSON, with the place of each field.
@@ -235,7 +235,7 @@ struct Composer<'t> {
     /// The anchored values of the current document, by anchor ID.
     anchors: HashMap<usize, Rc<YamlNode<'t>>>,
     /// The warnings about odd input, such as duplicate keys.
-    remarks: Vec<(Place, String)>,
+    warnings: Vec<(Place, String)>,
     guard: Guard,
     /// The tree of the current document, once it is complete.
     root: Option<Rc<YamlNode<'t>>>,
@@ -249,7 +249,7 @@ impl<'t> Composer<'t> {
             text,
             stack: Vec::new(),
             anchors: HashMap::new(),
-            remarks: Vec::new(),
+            warnings: Vec::new(),
             guard: Guard::default(),
             root: None,
         }
@@ -285,7 +285,7 @@ impl<'t> Composer<'t> {
     fn error_at(&self, mark: YamlMark, message: impl Into<String>) -> YamlError {
         let mut message = message.into();
         if looks_like_template(self.text, mark.line) {
-            message.push_str(TEMPLATE);
+            message.push_str(TEMPLATE_HINT);
         }
         YamlError { place: mark.place(self.file), message }
     }
@@ -514,7 +514,7 @@ impl<'t> Composer<'t> {
     /// Adds a warning for each repeated key other than `<<`, and returns whether there was one.
     fn warn_about_duplicates(&mut self, entries: &[YamlEntry<'t>]) -> bool {
         // Most maps are small and have no duplicates, and this check allocates nothing.
-        if entries.len() <= FEW_KEYS && has_distinct_keys(entries) {
+        if entries.len() <= MAX_KEYS_FOR_LINEAR_SEARCH && has_distinct_keys(entries) {
             return false;
         }
 
@@ -529,7 +529,7 @@ impl<'t> Composer<'t> {
                 "\"{}\" is given twice: this value counts, the one at {ignored} is ignored",
                 key.text
             );
-            self.remarks.push((key.mark.place(self.file), message));
+            self.warnings.push((key.mark.place(self.file), message));
         }
         has_duplicates
     }
@@ -586,7 +586,7 @@ impl<'t> Composer<'t> {
         tag: Option<&Tag>,
         mark: YamlMark,
     ) -> Result<YamlContent<'t>, YamlError> {
-        if tag.is_none() && (style != ScalarStyle::Plain || scalar::is_word(&text)) {
+        if tag.is_none() && (style != ScalarStyle::Plain || scalar::is_certainly_string(&text)) {
             return Ok(YamlContent::Text(text));
         }
 
@@ -604,7 +604,7 @@ impl<'t> Composer<'t> {
         tag: Option<&Tag>,
         mark: YamlMark,
     ) -> Result<Value, YamlError> {
-        if self.dialect == Dialect::Compose && scalar::is_old_boolean(text) {
+        if self.dialect == Dialect::Compose && scalar::is_yaml_1_1_boolean(text) {
             return Ok(Value::String(text.to_owned()));
         }
 
@@ -615,13 +615,13 @@ impl<'t> Composer<'t> {
             _ => return Ok(Value::String(text.to_owned())),
         };
 
-        if tag.is_none() && scalar::is_old_boolean(text) {
+        if tag.is_none() && scalar::is_yaml_1_1_boolean(text) {
             let boolean = resolved.as_ref().map_or_else(String::new, ToString::to_string);
             let message = format!(
                 "`{text}` is read as {boolean}, since Kubernetes follows YAML 1.1: quote it if \
                  the word is meant"
             );
-            self.remarks.push((mark.place(self.file), message));
+            self.warnings.push((mark.place(self.file), message));
         }
         resolved.ok_or_else(|| self.error_at(mark, format!("`{text}` has no value in JSON")))
     }

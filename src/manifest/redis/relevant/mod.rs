@@ -53,7 +53,7 @@ impl ManifestSet {
 
         Relevant {
             set: Self { objects, remarks: self.remarks.clone() },
-            left_alone: left_alone(unrelated_kinds.into_iter()),
+            left_alone: describe_unrelated_objects(unrelated_kinds.into_iter()),
             missing: needed.missing,
         }
     }
@@ -111,7 +111,9 @@ impl ObjectIndex<'_> {
 
 /// Returns one sentence about the unrelated objects, given the kind of each. `None` if there are no
 /// such objects.
-pub(crate) fn left_alone<'k>(kinds: impl Iterator<Item = &'k str>) -> Option<String> {
+pub(crate) fn describe_unrelated_objects<'k>(
+    kinds: impl Iterator<Item = &'k str>,
+) -> Option<String> {
     let mut count_by_kind: BTreeMap<&str, usize> = BTreeMap::new();
     for kind in kinds {
         *count_by_kind.entry(kind).or_default() += 1;
@@ -140,7 +142,7 @@ pub(crate) fn left_alone<'k>(kinds: impl Iterator<Item = &'k str>) -> Option<Str
 
 /// The objects that the search has found to be needed so far.
 struct RedisDependencies<'s> {
-    set: &'s ObjectIndex<'s>,
+    index: &'s ObjectIndex<'s>,
     /// The positions of the objects in the set.
     positions: BTreeSet<usize>,
     /// Secrets, ConfigMaps and claims that are in no file. Another object may create them, or their
@@ -150,7 +152,7 @@ struct RedisDependencies<'s> {
 
 impl<'s> RedisDependencies<'s> {
     fn new(set: &'s ObjectIndex<'s>) -> Self {
-        Self { set, positions: BTreeSet::new(), missing: BTreeSet::new() }
+        Self { index: set, positions: BTreeSet::new(), missing: BTreeSet::new() }
     }
 
     /// Finds the objects that Redis needs, or all objects if nothing runs Redis.
@@ -211,7 +213,7 @@ impl<'s> RedisDependencies<'s> {
             return None;
         }
 
-        let Some(position) = self.set.position(kind, namespace, name) else {
+        let Some(position) = self.index.position(kind, namespace, name) else {
             if matches!(kind, "Secret" | "ConfigMap" | "PersistentVolumeClaim") {
                 self.missing.insert(ObjectKey {
                     kind: kind.to_owned(),
@@ -223,7 +225,7 @@ impl<'s> RedisDependencies<'s> {
         };
 
         let is_new = self.positions.insert(position);
-        if is_new { Some(&self.set.manifests.objects[position]) } else { None }
+        if is_new { Some(&self.index.manifests.objects[position]) } else { None }
     }
 
     /// Adds a workload and every object that its pods refer to by name.
@@ -233,11 +235,11 @@ impl<'s> RedisDependencies<'s> {
         let namespace = key.namespace.as_str();
 
         self.add("Namespace", "", namespace);
-        if let Some(resource_key) = object.made_for()
+        if let Some(resource_key) = object.owning_custom_resource()
             && let Some(resource) = self.add(&resource_key.kind, namespace, &resource_key.name)
         {
             for referenced in
-                super::operator::referenced_objects(resource, &self.set.manifests.objects)
+                super::operator::referenced_objects(resource, &self.index.manifests.objects)
             {
                 self.add(referenced.kind(), namespace, referenced.name());
             }
@@ -299,7 +301,7 @@ impl<'s> RedisDependencies<'s> {
         self.add("StorageClass", "", class);
         self.add("PersistentVolume", "", text(claim_spec, "/volumeName"));
 
-        let set = self.set;
+        let set = self.index;
         for volume in set.of_kind("PersistentVolume", "") {
             if text(&volume.json, "/spec/storageClassName") == class {
                 self.add("PersistentVolume", "", volume.name());
@@ -310,7 +312,7 @@ impl<'s> RedisDependencies<'s> {
     /// Adds the objects that the needed workloads do not name: those that select their pods, apply
     /// to them, or create something for them.
     fn add_related_objects(&mut self) {
-        let set = self.set;
+        let set = self.index;
         let pods = NeededPods::new(set, &self.positions);
         let idle_claims = set.manifests.idle_claims();
 
@@ -344,7 +346,7 @@ impl<'s> RedisDependencies<'s> {
 
     /// Adds the Role or ClusterRole of each needed binding.
     fn add_bound_roles(&mut self) {
-        let set = self.set;
+        let set = self.index;
         for position in self.positions.clone() {
             let object = &set.manifests.objects[position];
             if object.kind().ends_with("RoleBinding") {
@@ -396,7 +398,7 @@ impl<'s> RedisDependencies<'s> {
 
 /// The pods of the needed workloads, by the properties that other objects select them by.
 struct NeededPods<'s> {
-    set: &'s ObjectIndex<'s>,
+    index: &'s ObjectIndex<'s>,
     workloads: HashSet<ObjectKey>,
     namespaces: HashSet<&'s str>,
     /// The namespace and name of each ServiceAccount. Each is also listed with an empty namespace.
@@ -422,12 +424,12 @@ impl<'s> NeededPods<'s> {
             accounts.insert((object.namespace(), account));
             accounts.insert(("", account));
         }
-        Self { set, workloads, namespaces, accounts }
+        Self { index: set, workloads, namespaces, accounts }
     }
 
     /// Returns the needed workloads that a Service, budget or policy may select.
     fn candidates(&self, object: &'s Object) -> impl Iterator<Item = &Workload<'s>> {
-        let candidates = self.set.selectable_workloads(object);
+        let candidates = self.index.selectable_workloads(object);
         candidates.iter().filter(|workload| self.workloads.contains(&workload.object.key()))
     }
 

@@ -33,7 +33,7 @@ pub(crate) struct Script {
     pub(crate) pre_stop: Vec<ScriptCommand>,
     /// The commands of mounted scripts that the start may run in a way that the script reader
     /// cannot follow.
-    pub(crate) possible: Vec<ScriptCommand>,
+    pub(crate) possible_at_start: Vec<ScriptCommand>,
     /// The commands of the start that launch Redis or Sentinel.
     launches: Vec<ServerLaunch>,
     /// The mounted files that are not scripts.
@@ -115,7 +115,7 @@ impl Script {
             program::prepare_reader(links, container, &environment, &files, written_files, &guard);
 
         let start = reader.list_commands(start_command.words);
-        let launches = std::mem::take(&mut reader.servers);
+        let launches = std::mem::take(&mut reader.launches);
         let post_start = reader.list_commands(handler_words(container, "lifecycle/postStart"));
         let may_run_any_script =
             start_command.is_configured_by_image || !reader.missing_scripts.is_empty();
@@ -137,7 +137,7 @@ impl Script {
             start,
             post_start,
             pre_stop,
-            possible,
+            possible_at_start: possible,
             launches,
             files: other_files,
         }
@@ -150,7 +150,7 @@ impl Script {
 
     /// Returns all commands that run, or may run, when the container starts.
     pub(crate) fn at_start(&self) -> impl Iterator<Item = &ScriptCommand> {
-        self.start.iter().chain(&self.post_start).chain(&self.possible)
+        self.start.iter().chain(&self.post_start).chain(&self.possible_at_start)
     }
 
     /// Returns the lines that contain these whole words. It searches the arguments and input of the
@@ -177,7 +177,7 @@ impl Script {
     /// launch Redis.
     pub(crate) fn parent_of_redis(&self) -> Option<ParentProcess> {
         let mut launches: Vec<&ServerLaunch> =
-            self.launches.iter().filter(|launch| launch.runs == StartedProgram::Redis).collect();
+            self.launches.iter().filter(|launch| launch.program == StartedProgram::Redis).collect();
         let is_in_background = launches.iter().all(|launch| launch.is_temporary);
         if !is_in_background {
             launches.retain(|launch| !launch.is_temporary);
@@ -228,7 +228,7 @@ fn is_named_by(file: &MountedFile, commands: &[ScriptCommand]) -> bool {
     let file_name = file.path.rsplit('/').next();
     commands
         .iter()
-        .filter(|command| !command.is_followed)
+        .filter(|command| !command.calls_recorded_script)
         .flat_map(|command| &command.words)
         .any(|word| word.rsplit('/').next() == file_name)
 }

@@ -3,15 +3,17 @@
 //!
 //! The manifests do not always show the whole configuration. [`Config::unknown`] says which
 //! settings only the running container knows. Within a text, such an unresolved part (for example
-//! `$HOSTNAME`) is enclosed in the marks [`OPEN`] and [`CLOSE`]. A [`Guard`] stops include cycles
-//! and limits how much is read.
+//! `$HOSTNAME`) is enclosed in the marks [`UNRESOLVED_START`] and [`UNRESOLVED_END`]. A [`Guard`]
+//! stops include cycles and limits how much is read.
 
 use super::{
     disk::TextParts,
-    unresolved::{CLOSE, OPEN, has_unresolved_part, mark_unresolved, without_marks},
+    unresolved::{
+        UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, mark_unresolved, without_marks,
+    },
 };
 use crate::{
-    base::redact::names::{CREDENTIALS, holds},
+    base::redact::names::{CREDENTIALS, names_secret_of_kind},
     manifest::{
         Place,
         object::guard::{Guard, GuardError},
@@ -356,7 +358,7 @@ fn parse_save_point(numbers: &[&str]) -> Option<(u64, u64)> {
 fn mark_placeholders(name: &str, values: &mut [String]) {
     for value in values.iter_mut().filter(|value| value.contains("${")) {
         // In a password, the same characters may be meant literally.
-        let may_be_password = holds(name, CREDENTIALS) || name == "sentinel";
+        let may_be_password = names_secret_of_kind(name, CREDENTIALS) || name == "sentinel";
         if !may_be_password {
             *value = value.replacen('$', &mark_unresolved(""), 1);
         }
@@ -413,11 +415,11 @@ fn read_word(chars: &mut Peekable<Chars<'_>>) -> String {
             (None, _) if letter.is_whitespace() => break,
             (Some(_), '\\') => word.extend(chars.next()),
             // An unresolved part of a script stays in one word, even if it has spaces or quotes.
-            (_, OPEN) => {
-                word.push(OPEN);
+            (_, UNRESOLVED_START) => {
+                word.push(UNRESOLVED_START);
                 for unresolved_letter in chars.by_ref() {
                     word.push(unresolved_letter);
-                    if unresolved_letter == CLOSE {
+                    if unresolved_letter == UNRESOLVED_END {
                         break;
                     }
                 }
@@ -441,7 +443,7 @@ pub(super) fn arguments_to_lines(arguments: &[(String, Place)]) -> Vec<(String, 
                 lines.push((option.to_owned(), place.clone()));
                 expects_value = !option.contains(char::is_whitespace);
             }
-        } else if !expects_value && argument.starts_with(OPEN) {
+        } else if !expects_value && argument.starts_with(UNRESOLVED_START) {
             // Where an option can stand, an unresolved argument may be any number of options.
             lines.push((argument.clone(), place.clone()));
         } else if let Some((line, _)) = lines.last_mut() {

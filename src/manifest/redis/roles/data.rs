@@ -48,7 +48,7 @@ pub enum Volume {
 
 impl Volume {
     /// Words in a volume's name or path that show that it is not for the data of Redis.
-    pub(crate) const OTHER_FILES: &[&str] = &[
+    pub(crate) const NON_DATA_WORDS: &[&str] = &[
         "backup", "backups", "log", "logs", "conf", "config", "etc", "certs", "tls", "ssl",
         "modules", "scripts", "secrets", "run", "sock", "socket", "sockets", "tmp",
     ];

@@ -84,7 +84,7 @@ fn read_env_from_entry(index: &ObjectIndex<'_>, owner: &Object, entry: &Value) -
     let prefix = entry.get("prefix").and_then(Value::as_str).unwrap_or_default();
 
     let mut imported = Vec::new();
-    for source in index.referred_to(owner, entry, &ENV_FROM_SOURCES) {
+    for source in index.referenced_objects(owner, entry, &ENV_FROM_SOURCES) {
         for key in keys(source) {
             let Some((value, value_pointer)) = decoded_entry(source, &key) else { continue };
             imported.push(Variable {

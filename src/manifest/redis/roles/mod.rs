@@ -281,7 +281,7 @@ impl Roles {
                 mounted: &inspected.files,
                 written: &mut written_files,
             };
-            match inspected.start.runs {
+            match inspected.start.program {
                 StartedProgram::Redis => {
                     roles.redis.push(redis::describe_redis(index, &inspected, &disk));
                 }

@@ -18,7 +18,7 @@ pub(crate) struct MountedFile {
     /// this line plus n. The column is unknown.
     pub(crate) place: Place,
     /// The ConfigMap or Secret that holds the file.
-    pub(crate) from: Option<ObjectKey>,
+    pub(crate) source: Option<ObjectKey>,
 }
 
 impl MountedFile {
@@ -74,7 +74,7 @@ pub(super) fn files_in_volume(
 ) -> Vec<MountedFile> {
     let mut volume_files = Vec::new();
     for source in volume_sources(volume) {
-        for object in index.referred_to(owner, source, &SOURCE_NAMES) {
+        for object in index.referenced_objects(owner, source, &SOURCE_NAMES) {
             let field = if object.kind() == "Secret" { "secret" } else { "configMap" };
             let reference = source.get(field).unwrap_or(&Value::Null);
 
@@ -85,7 +85,7 @@ pub(super) fn files_in_volume(
                     continue;
                 };
                 let place = Place { column: 0, ..object.place_of(&value_pointer) };
-                volume_files.push(MountedFile { path, content, place, from: Some(object.key()) });
+                volume_files.push(MountedFile { path, content, place, source: Some(object.key()) });
             }
         }
     }

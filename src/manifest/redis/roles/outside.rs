@@ -259,7 +259,7 @@ fn may_make_file(command: &ScriptCommand) -> bool {
         return true;
     }
     // The commands of a script that could be read are listed too, and are judged by themselves.
-    let calls_known_script = command.is_followed;
+    let calls_known_script = command.calls_recorded_script;
     if calls_known_script {
         return false;
     }
@@ -267,7 +267,7 @@ fn may_make_file(command: &ScriptCommand) -> bool {
     let program = command.program();
     let is_redis_program = ["-server", "-sentinel", "-cli"]
         .iter()
-        .any(|suffix| products::is_redis_with(program, suffix));
+        .any(|suffix| products::is_redis_with_suffix(program, suffix));
     !is_redis_program && !PROGRAMS_THAT_MAKE_NO_FILE.contains(&program)
 }
 

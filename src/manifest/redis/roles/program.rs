@@ -45,13 +45,13 @@ const REDIS_OPTIONS: &[&str] =
 #[derive(Debug)]
 pub(super) struct ContainerStart {
     /// Whether the container runs Redis, Sentinel or another program.
-    pub(super) runs: StartedProgram,
+    pub(super) program: StartedProgram,
     /// The command that most likely starts the server. `None` if no such command was found.
     pub(super) server: Option<ServerLaunch>,
     /// The location of each command that may start a server.
-    pub(super) commands: Vec<Place>,
+    pub(super) launch_places: Vec<Place>,
     /// Why the server may be started differently from what `server` says.
-    pub(super) hidden: Option<Unknown>,
+    pub(super) uncertainty: Option<Unknown>,
     /// Whether some path through the script starts the server as a replica.
     pub(super) may_be_replica: bool,
     /// Whether the image makes settings of its own.
@@ -103,7 +103,7 @@ fn is_sentinel_by_image(container: &Container<'_>) -> bool {
 }
 
 fn is_sentinel_image(image_name: &str) -> bool {
-    products::is_redis_with(image_name, "-sentinel")
+    products::is_redis_with_suffix(image_name, "-sentinel")
 }
 
 fn has_only_sentinel_port(container: &Container<'_>) -> bool {
@@ -211,7 +211,7 @@ pub(super) fn read_start(
     script_reader.start(start_command.words);
     let mut uncertainty = why_incomplete(container, &script_reader.missing_scripts, guard);
 
-    let launches = script_reader.servers;
+    let launches = script_reader.launches;
     let may_be_replica = launches.iter().any(starts_replica);
     let master_launch_count =
         launches.iter().filter(|launch| !launch.is_temporary && !starts_replica(launch)).count();
@@ -219,7 +219,7 @@ pub(super) fn read_start(
     let server = most_likely_launch(container, launches);
 
     let program = match &server {
-        Some(launch) => launch.runs,
+        Some(launch) => launch.program,
         None if uncertainty.is_some() => guess_from_image_and_ports(container),
         None => StartedProgram::Other,
     };
@@ -233,10 +233,10 @@ pub(super) fn read_start(
 
     let is_configured_by_image = start_command.is_configured_by_image;
     ContainerStart {
-        runs: program,
+        program,
         server,
-        commands: launch_places,
-        hidden: uncertainty,
+        launch_places,
+        uncertainty,
         may_be_replica,
         is_configured_by_image,
     }
@@ -294,7 +294,7 @@ fn most_likely_launch(
 ) -> Option<ServerLaunch> {
     let expects_sentinel = has_only_sentinel_port(container);
     launches.into_iter().max_by_key(|launch| {
-        let fits_ports = (launch.runs == StartedProgram::Sentinel) == expects_sentinel;
+        let fits_ports = (launch.program == StartedProgram::Sentinel) == expects_sentinel;
         (!launch.is_temporary, fits_ports, !starts_replica(launch), launch.arguments.len())
     })
 }

@@ -59,7 +59,7 @@ pub(super) fn describe_redis(
 
     Redis {
         password: required_password(inspected, &config),
-        hidden_start: inspected.start.hidden.clone(),
+        hidden_start: inspected.start.uncertainty.clone(),
         data: data::find_storage(set, container, data_directory),
         unknown_dir,
         replicates,
@@ -257,7 +257,7 @@ fn required_password(inspected: &InspectedContainer<'_>, config: &Config) -> Opt
 
 /// Returns the ConfigMap or Secret of a mounted file, and the file's name as the key.
 fn source_and_file_name(file: &MountedFile) -> Option<(ObjectKey, String)> {
-    let source = file.from.clone()?;
+    let source = file.source.clone()?;
     let file_name = file.path.rsplit('/').next()?;
     Some((source, file_name.to_owned()))
 }
@@ -368,7 +368,7 @@ impl Server {
             tls,
             services,
             config,
-            starts: inspected.start.commands.clone(),
+            starts: inspected.start.launch_places.clone(),
             address: wiring.address,
             networks: wiring.networks,
         }

@@ -6,7 +6,7 @@ use crate::manifest::{
     object::{
         index::selected_pod_labels,
         selector,
-        workload::{POD_NAME, number},
+        workload::{POD_NAME_LABEL, as_port_number},
     },
 };
 use serde_json::{Map, Value};
@@ -80,7 +80,7 @@ impl Server {
         let mut pod_services = Vec::new();
         for service in set.selectors("Service", &workload) {
             let Some(labels) = selected_pod_labels(service, &workload) else { continue };
-            let pod_name = labels[POD_NAME].as_str().unwrap_or_default();
+            let pod_name = labels[POD_NAME_LABEL].as_str().unwrap_or_default();
             for service_port in services_by_labels(set, &workload, &labels, port, tls.is_some()) {
                 if !self.services.contains(&service_port) {
                     pod_services.push((pod_name.to_owned(), service_port));
@@ -120,7 +120,7 @@ fn services_by_labels(
         }
 
         for (pointer, entry) in entries {
-            let Some(port) = entry.get("port").and_then(number) else { continue };
+            let Some(port) = entry.get("port").and_then(as_port_number) else { continue };
             if target_port(workload, entry, port) == Some(pod_port) {
                 let key = service.key();
                 service_ports.push(ServicePort { key, port, headless, pointer, tls });
@@ -138,7 +138,7 @@ fn target_port(workload: &Workload<'_>, entry: &Value, port: u16) -> Option<u16>
             .containers()
             .filter(|container| !container.init)
             .find_map(|container| container.port_named(name)),
-        Some(value) => number(value),
+        Some(value) => as_port_number(value),
     }
 }
 

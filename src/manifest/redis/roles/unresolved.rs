@@ -5,21 +5,24 @@
 //! scripts and config files are read.
 
 /// Begins an unresolved part. [`without_marks`] turns it into a dollar sign.
-pub(super) const OPEN: char = '\u{1}';
+pub(super) const UNRESOLVED_START: char = '\u{1}';
 /// Ends an unresolved part.
-pub(super) const CLOSE: char = '\u{2}';
+pub(super) const UNRESOLVED_END: char = '\u{2}';
 
 /// Marks an expression, such as the name of a variable, as unresolved.
 pub(super) fn mark_unresolved(expression: &str) -> String {
-    format!("{OPEN}{}{CLOSE}", expression.replace([OPEN, CLOSE], ""))
+    format!(
+        "{UNRESOLVED_START}{}{UNRESOLVED_END}",
+        expression.replace([UNRESOLVED_START, UNRESOLVED_END], "")
+    )
 }
 
 /// Whether the text has an unresolved part.
 pub(super) fn has_unresolved_part(text: &str) -> bool {
-    text.contains(OPEN)
+    text.contains(UNRESOLVED_START)
 }
 
 /// Returns the text without marks, with each unresolved part written as `$NAME`.
 pub(super) fn without_marks(text: &str) -> String {
-    text.replace(OPEN, "$").replace(CLOSE, "")
+    text.replace(UNRESOLVED_START, "$").replace(UNRESOLVED_END, "")
 }

@@ -13,7 +13,7 @@ use crate::manifest::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The Redis settings that name a PEM file, with the expected content of that file.
-const SETTINGS: [(&str, PemPart); 5] = [
+const PEM_FILE_SETTINGS: [(&str, PemPart); 5] = [
     ("tls-cert-file", PemPart::Certificate),
     ("tls-client-cert-file", PemPart::Certificate),
     ("tls-ca-cert-file", PemPart::Certificate),
@@ -45,7 +45,7 @@ impl TlsFile {
         let Some(container) = container_with_tls(index, server) else { return BTreeSet::new() };
 
         let mut files = BTreeSet::new();
-        for (setting, expected_part) in SETTINGS {
+        for (setting, expected_part) in PEM_FILE_SETTINGS {
             let Some(path) = server.config.value(setting) else { continue };
             let Some((holder, entry)) = container.source_of_file(path) else { continue };
             // The extension wins, so that a setting that names the wrong file still fails.

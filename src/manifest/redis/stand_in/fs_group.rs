@@ -6,7 +6,9 @@
 //! The warning is a remark: a note to the user that is collected on the draft, the copy of the
 //! manifests that is being adapted to the test cluster.
 
-use super::{DISK, StandInDraft, format_places, key, provisioners, provisioners::StorageBehavior};
+use super::{
+    DISK, StandInDraft, format_places, object_key, provisioners, provisioners::StorageBehavior,
+};
 use crate::manifest::{
     Container, Roles, Workload,
     object::json::{has, list, text},
@@ -111,7 +113,7 @@ fn container_user(container: &Container<'_>, pod_spec_pointer: &str) -> Option<C
 
 /// Whether any user may write to the volumes of this storage class, on any cluster.
 fn is_world_writable(draft: &StandInDraft<'_>, class_name: &str) -> bool {
-    let Some(class) = draft.get(&key("StorageClass", "", class_name)) else { return false };
+    let Some(class) = draft.get(&object_key("StorageClass", "", class_name)) else { return false };
     match text(&class.json, "/provisioner") {
         DISK => class.str_at("/parameters/mode") == Some("0777"),
         other => provisioners::storage_by_provisioner(other) == Some(StorageBehavior::Network),

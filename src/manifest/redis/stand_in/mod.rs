@@ -75,7 +75,7 @@ pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed
     // A custom resource is kept only if its operator runs. The others were needed only to know
     // what their operators would create.
     let with_running_operator: Vec<ObjectKey> =
-        draft.set.objects.iter().filter_map(Object::made_for).collect();
+        draft.set.objects.iter().filter_map(Object::owning_custom_resource).collect();
     draft.set.objects.retain(|object| {
         is_built_in(object.api_version()) || with_running_operator.contains(&object.key())
     });
@@ -110,12 +110,12 @@ impl<'a> StandInDraft<'a> {
     }
 
     fn has(&self, kind: &str, namespace: &str, name: &str) -> bool {
-        self.index.contains_key(&key(kind, namespace, name))
+        self.index.contains_key(&object_key(kind, namespace, name))
     }
 
     /// Returns the names of the objects of a kind in a namespace.
     fn names(&self, kind: &str, namespace: &str) -> impl Iterator<Item = &str> {
-        let first = key(kind, namespace, "");
+        let first = object_key(kind, namespace, "");
         self.index
             .range(first.clone()..)
             .map(|(key, _)| key)
@@ -160,7 +160,7 @@ fn typing_error_remark(kind: &str, name: &str, intended: &str, place: &Place) ->
     )
 }
 
-fn key(kind: &str, namespace: &str, name: &str) -> ObjectKey {
+fn object_key(kind: &str, namespace: &str, name: &str) -> ObjectKey {
     ObjectKey { kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
 }
 

@@ -17,8 +17,8 @@ use crate::manifest::{
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-const HOSTNAME: &str = "kubernetes.io/hostname";
-const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+const REQUIRED_AFFINITY_FIELD: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const VOLUME_AFFINITY: &str = "/spec/nodeAffinity/required";
 
 /// Changes the conditions that would keep the set's pods and volumes off every node.
@@ -116,7 +116,7 @@ fn choose_substitutes(
 /// Whether this is the node's name or its host name label.
 fn is_named(node: &Value, name: &str) -> bool {
     text(node, "/metadata/name") == name
-        || labels(node).get(HOSTNAME).is_some_and(|label| label == name)
+        || labels(node).get(HOSTNAME_LABEL).is_some_and(|label| label == name)
 }
 
 /// Returns the JSON pointers at which a workload or a PersistentVolume may name a node.
@@ -125,7 +125,7 @@ fn node_name_pointers(object: &Object) -> Vec<String> {
         let spec_pointer = workload.pod_spec();
         let mut pointers = vec![
             format!("{spec_pointer}/nodeName"),
-            pointer::join(&format!("{spec_pointer}/nodeSelector"), HOSTNAME),
+            pointer::join(&format!("{spec_pointer}/nodeSelector"), HOSTNAME_LABEL),
         ];
         pointers.extend(node_names_in_affinity(object, &node_affinity_pointer(&spec_pointer)));
         pointers
@@ -138,7 +138,7 @@ fn node_name_pointers(object: &Object) -> Vec<String> {
 
 /// Returns the JSON pointer to the required node affinity of a pod spec.
 fn node_affinity_pointer(spec_pointer: &str) -> String {
-    format!("{spec_pointer}/affinity/nodeAffinity/{REQUIRED}")
+    format!("{spec_pointer}/affinity/nodeAffinity/{REQUIRED_AFFINITY_FIELD}")
 }
 
 /// Returns the JSON pointers to the node names that the node affinity at `affinity` allows.
@@ -152,7 +152,7 @@ fn node_names_in_affinity(object: &Object, affinity: &str) -> Vec<String> {
 
     let mut pointers = Vec::new();
     for (condition_pointer, condition) in conditions {
-        let is_about_name = matches!(text(condition, "/key"), HOSTNAME | "metadata.name");
+        let is_about_name = matches!(text(condition, "/key"), HOSTNAME_LABEL | "metadata.name");
         if is_about_name && condition["operator"] == "In" {
             pointers.extend(
                 object.items_at(&format!("{condition_pointer}/values")).map(|(item, _)| item),
@@ -204,8 +204,8 @@ impl<'n> ConditionRelaxer<'n> {
         }
 
         // The host name goes first, because the other labels may belong to another node.
-        let host_name = wanted.iter().filter(|(key, _)| *key == HOSTNAME);
-        let other_labels = wanted.iter().filter(|(key, _)| *key != HOSTNAME);
+        let host_name = wanted.iter().filter(|(key, _)| *key == HOSTNAME_LABEL);
+        let other_labels = wanted.iter().filter(|(key, _)| *key != HOSTNAME_LABEL);
 
         let mut candidates = usable_nodes.to_vec();
         for (key, value) in host_name.chain(other_labels) {
@@ -287,8 +287,8 @@ impl<'n> ConditionRelaxer<'n> {
     /// Replaces each required topology key that no node has with the host name, so that each node
     /// is a domain. Otherwise pod affinity and spread constraints would leave the pod unscheduled.
     fn replace_topology_keys(&mut self, object: &mut Object, spec_pointer: &str) {
-        let affinity_terms =
-            object.items_at(&format!("{spec_pointer}/affinity/podAffinity/{REQUIRED}"));
+        let affinity_terms = object
+            .items_at(&format!("{spec_pointer}/affinity/podAffinity/{REQUIRED_AFFINITY_FIELD}"));
         let spread_constraints = object
             .items_at(&format!("{spec_pointer}/topologySpreadConstraints"))
             .filter(|(_, constraint)| constraint["whenUnsatisfiable"] != "ScheduleAnyway");
@@ -302,7 +302,7 @@ impl<'n> ConditionRelaxer<'n> {
                 continue;
             }
             self.replaced_topology_keys.entry(key).or_default().push(object.place_of(&at));
-            pointer::set(&mut object.json, &at, json!(HOSTNAME));
+            pointer::set(&mut object.json, &at, json!(HOSTNAME_LABEL));
         }
     }
 }

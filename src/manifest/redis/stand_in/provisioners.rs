@@ -25,7 +25,7 @@ struct KnownStorage {
 }
 
 /// The first entry that matches counts.
-const KNOWN: &[KnownStorage] = &[
+const KNOWN_STORAGE: &[KnownStorage] = &[
     // This comes first, because `managed-nfs-storage` is not a managed disk.
     KnownStorage { storage: Network, provisioners: &["nfs"], class_names: &["-nfs"] },
     KnownStorage {
@@ -124,7 +124,7 @@ const KNOWN: &[KnownStorage] = &[
 
 /// Returns how the volumes of this provisioner behave, or `None` if it is not known.
 pub(super) fn storage_by_provisioner(provisioner: &str) -> Option<StorageBehavior> {
-    KNOWN
+    KNOWN_STORAGE
         .iter()
         .find(|known| known.provisioners.iter().any(|part| provisioner.contains(part)))
         .map(|known| known.storage)
@@ -134,7 +134,7 @@ pub(super) fn storage_by_provisioner(provisioner: &str) -> Option<StorageBehavio
 /// hint.
 pub(super) fn storage_by_class_name(name: &str) -> Option<StorageBehavior> {
     let padded = format!("-{}-", name.to_lowercase().replace(['.', '_'], "-"));
-    KNOWN
+    KNOWN_STORAGE
         .iter()
         .find(|known| known.class_names.iter().any(|part| padded.contains(part)))
         .map(|known| known.storage)
@@ -142,7 +142,7 @@ pub(super) fn storage_by_class_name(name: &str) -> Option<StorageBehavior> {
 
 /// Whether the volumes of a class are disks with a file system of their own. The name of the class
 /// counts only if no provisioner is given.
-pub(crate) fn gives_disks(class: &str, provisioner: Option<&str>) -> bool {
+pub(crate) fn provisions_disks(class: &str, provisioner: Option<&str>) -> bool {
     let storage = match provisioner {
         Some(provisioner) => storage_by_provisioner(provisioner),
         None => storage_by_class_name(class),

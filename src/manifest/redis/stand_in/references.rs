@@ -4,9 +4,9 @@
 //! An entry is one key of a Secret or ConfigMap. An object is "in no file" if the manifests refer
 //! to it and do not define it.
 
-use super::{key, secret_generators::SecretGenerator, words};
+use super::{object_key, secret_generators::SecretGenerator, words};
 use crate::{
-    base::redact::names::{ANY, mentions},
+    base::redact::names::{ALL_SECRET_KINDS, mentions},
     manifest::{
         Container, Object, ObjectIndex, ObjectKey, Place, Workload,
         object::json::{every_text, has, list, map, text},
@@ -44,7 +44,7 @@ impl WorkloadReference {
             references.extend(env_from_references(index, &container));
         }
 
-        for MountedSource { whole, volume, items } in mounted_sources(workload) {
+        for MountedSource { object_reference: whole, volume, items } in mounted_sources(workload) {
             if !items.is_empty() {
                 references.extend(items.iter().map(|item| whole.with_entry(text(item, "/key"))));
                 continue;
@@ -63,7 +63,7 @@ impl WorkloadReference {
     /// missing, the kubelet mounts an empty folder instead.
     pub(crate) fn by_sub_path(workload: &Workload<'_>) -> Vec<Self> {
         let mut references = Vec::new();
-        for MountedSource { whole, volume, items } in mounted_sources(workload) {
+        for MountedSource { object_reference: whole, volume, items } in mounted_sources(workload) {
             if !items.is_empty() || !volume["projected"].is_null() {
                 continue;
             }
@@ -90,7 +90,7 @@ impl WorkloadReference {
 
     /// Whether the manifests satisfy this reference, directly or through an operator. Returns
     /// `None` if they say nothing about the object.
-    pub(crate) fn is_met(
+    pub(crate) fn is_satisfied_by(
         &self,
         index: &ObjectIndex<'_>,
         generators: &BTreeMap<ObjectKey, SecretGenerator>,
@@ -109,7 +109,7 @@ impl WorkloadReference {
     /// Returns the reference to the whole object that `owner` names at `pointer`, or `None` if that
     /// field is not set.
     fn named_at(owner: &Object, kind: &str, pointer: &str) -> Option<Self> {
-        let to = key(kind, owner.namespace(), owner.str_at(pointer)?);
+        let to = object_key(kind, owner.namespace(), owner.str_at(pointer)?);
         Some(Self { to, entry: None, variable: String::new(), place: owner.place_of(pointer) })
     }
 
@@ -130,7 +130,7 @@ impl Object {
 /// A Secret or ConfigMap in a volume.
 struct MountedSource<'s> {
     /// The reference to the whole object.
-    whole: WorkloadReference,
+    object_reference: WorkloadReference,
     volume: &'s Value,
     /// The entries that the volume selects. Empty if it has all of them.
     items: &'s [Value],
@@ -158,7 +158,11 @@ fn mounted_sources<'s>(workload: &Workload<'s>) -> Vec<MountedSource<'s>> {
                 if let Some(whole) =
                     WorkloadReference::named_at(workload.object, kind, &name_pointer)
                 {
-                    sources.push(MountedSource { whole, volume, items: list(source, "/items") });
+                    sources.push(MountedSource {
+                        object_reference: whole,
+                        volume,
+                        items: list(source, "/items"),
+                    });
                 }
             }
         }
@@ -187,7 +191,7 @@ fn env_references(container: &Container<'_>) -> Vec<WorkloadReference> {
                 && let Some(entry) = source["key"].as_str()
             {
                 references.push(WorkloadReference {
-                    to: key(kind, object.namespace(), name),
+                    to: object_key(kind, object.namespace(), name),
                     entry: Some(entry.to_owned()),
                     variable: text(variable, "/name").to_owned(),
                     place: object.place_of(&format!("{at}/valueFrom/{field}/name")),
@@ -201,7 +205,7 @@ fn env_references(container: &Container<'_>) -> Vec<WorkloadReference> {
 /// An item of `envFrom`, which imports all entries of a Secret or ConfigMap as variables.
 struct EnvImport {
     /// The reference to the whole object.
-    whole: WorkloadReference,
+    object_reference: WorkloadReference,
     /// It is put before each entry to form the name of the variable.
     prefix: String,
 }
@@ -210,7 +214,7 @@ impl EnvImport {
     /// Whether the imported object is in the set and defines this variable.
     fn defines(&self, index: &ObjectIndex<'_>, variable: &str) -> bool {
         let Some(entry) = variable.strip_prefix(self.prefix.as_str()) else { return false };
-        index.get(&self.whole.to).is_some_and(|source| source.has_entry(entry))
+        index.get(&self.object_reference.to).is_some_and(|source| source.has_entry(entry))
     }
 }
 
@@ -222,14 +226,14 @@ fn env_from_references(
 ) -> Vec<WorkloadReference> {
     let (missing, present): (Vec<EnvImport>, Vec<EnvImport>) = env_imports(container)
         .into_iter()
-        .partition(|import| index.get(&import.whole.to).is_none());
+        .partition(|import| index.get(&import.object_reference.to).is_none());
 
     let mut references = Vec::new();
     if !missing.is_empty() {
         let variables = undefined_variables(index, container, &present);
         references.extend(variables.into_iter().filter_map(|name| guess_source(name, &missing)));
     }
-    references.extend(missing.into_iter().chain(present).map(|import| import.whole));
+    references.extend(missing.into_iter().chain(present).map(|import| import.object_reference));
     references
 }
 
@@ -245,12 +249,15 @@ fn env_imports(container: &Container<'_>) -> Vec<EnvImport> {
             }
 
             let whole = WorkloadReference {
-                to: key(kind, object.namespace(), name),
+                to: object_key(kind, object.namespace(), name),
                 entry: None,
                 variable: String::new(),
                 place: object.place_of(&format!("{at}/{field}/name")),
             };
-            imports.push(EnvImport { whole, prefix: text(source, "/prefix").to_owned() });
+            imports.push(EnvImport {
+                object_reference: whole,
+                prefix: text(source, "/prefix").to_owned(),
+            });
         }
     }
     imports
@@ -284,13 +291,14 @@ fn undefined_variables(
 fn guess_source(variable: String, imports: &[EnvImport]) -> Option<WorkloadReference> {
     let candidates: Vec<&EnvImport> =
         imports.iter().filter(|import| variable.starts_with(import.prefix.as_str())).collect();
-    let suggests_secret = mentions(&variable, ANY);
+    let suggests_secret = mentions(&variable, ALL_SECRET_KINDS);
     let preferred_kind = if suggests_secret { "Secret" } else { "ConfigMap" };
-    let preferred = candidates.iter().find(|import| import.whole.to.kind == preferred_kind);
+    let preferred =
+        candidates.iter().find(|import| import.object_reference.to.kind == preferred_kind);
     let import = preferred.or(candidates.first())?;
 
     let entry = variable[import.prefix.len()..].to_owned();
-    Some(WorkloadReference { entry: Some(entry), variable, ..import.whole.clone() })
+    Some(WorkloadReference { entry: Some(entry), variable, ..import.object_reference.clone() })
 }
 
 /// Returns the files that the containers expect in a volume: those that they mount with `subPath`,
@@ -321,7 +329,8 @@ fn container_texts<'d>(index: &ObjectIndex<'d>, container: &Container<'d>) -> Ve
     for (_, mount) in container.items("volumeMounts") {
         let Some((_, volume)) = container.workload.volume(text(mount, "/name")) else { continue };
         for source in std::iter::once(volume).chain(list(volume, "/projected/sources")) {
-            let config_map_key = key("ConfigMap", namespace, text(source, "/configMap/name"));
+            let config_map_key =
+                object_key("ConfigMap", namespace, text(source, "/configMap/name"));
             if let Some(config_map) = index.get(&config_map_key) {
                 texts.extend(map(&config_map.json, "/data").values().filter_map(Value::as_str));
             }

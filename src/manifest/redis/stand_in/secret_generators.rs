@@ -4,7 +4,7 @@
 //! Such a Secret is in no file, but it is not missing by mistake. An entry is one key of the
 //! Secret.
 
-use super::key;
+use super::object_key;
 use crate::manifest::{
     ManifestSet, Object, ObjectKey,
     object::json::{has, list, map, text},
@@ -82,7 +82,7 @@ impl SecretGenerator {
     }
 
     /// Whether [`Self::find_all`] reads objects of this kind.
-    pub(crate) fn knows(kind: &str) -> bool {
+    pub(crate) fn supports_kind(kind: &str) -> bool {
         SECRET_NAME_FIELDS.iter().any(|(known, _)| *known == kind)
     }
 
@@ -93,10 +93,10 @@ impl SecretGenerator {
 
     /// Whether the operator may write this entry.
     pub(super) fn may_write(&self, entry: &str) -> bool {
-        !self.lists_all || self.lists(entry)
+        !self.lists_all || self.lists_entry(entry)
     }
 
-    pub(crate) fn lists(&self, entry: &str) -> bool {
+    pub(crate) fn lists_entry(&self, entry: &str) -> bool {
         self.entries.iter().any(|listed| listed == entry)
     }
 }
@@ -108,7 +108,7 @@ fn secret_key(resource: &Object) -> Option<ObjectKey> {
         None | Some("") => resource.name(),
         Some(name) => name,
     };
-    Some(key("Secret", resource.namespace(), name))
+    Some(object_key("Secret", resource.namespace(), name))
 }
 
 fn lists_all_entries(resource: &Object) -> bool {

@@ -7,7 +7,7 @@
 //! note to the user about such an edit.
 
 use super::{
-    DISK, LOCAL_PATH, StandInDraft, Surroundings, format_places, key,
+    DISK, LOCAL_PATH, StandInDraft, Surroundings, format_places, object_key,
     provisioners::{self, StorageBehavior},
 };
 use crate::manifest::{
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The class for claims that several nodes mount at once, if the cluster's own class cannot do
 /// that.
-pub(super) const NETWORK: &str = "network-storage";
+pub(super) const NETWORK_CLASS: &str = "network-storage";
 
 /// The JSON pointer to the annotation that marks the default class.
 const IS_DEFAULT_CLASS: &str = "/metadata/annotations/storageclass.kubernetes.io~1is-default-class";
@@ -52,7 +52,7 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     create_missing_claims(draft);
 
     for (name, demand) in adapt_claims(draft) {
-        if let Some(position) = draft.index.get(&key("StorageClass", "", &name)).copied() {
+        if let Some(position) = draft.index.get(&object_key("StorageClass", "", &name)).copied() {
             adapt_class(draft, position, &name, &demand);
         } else if live_class(draft.surroundings, &name).is_none() {
             create_class(draft, &name, &demand);
@@ -78,7 +78,7 @@ fn is_local_path(class: &Value) -> bool {
 /// Creates a class that neither the files nor the cluster have.
 fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) {
     // This program chose this name, not the user, and a remark about its use exists already.
-    let is_own_class = name == NETWORK;
+    let is_own_class = name == NETWORK_CLASS;
     if !is_own_class
         && let Some(place) = demand.places.first()
         && draft.report_typing_error("StorageClass", "", name, place)
@@ -291,8 +291,8 @@ impl ClaimScan {
             } else if serving_class.is_some_and(is_local_path) {
                 place = object.place_of(&modes_field);
                 self.multi_node_places.push(place.clone());
-                pointer::set(&mut object.json, &class_field, NETWORK.into());
-                class = Some(NETWORK.to_owned());
+                pointer::set(&mut object.json, &class_field, NETWORK_CLASS.into());
+                class = Some(NETWORK_CLASS.to_owned());
             }
         }
 
@@ -346,7 +346,7 @@ fn missing_claims(draft: &StandInDraft<'_>) -> BTreeMap<ObjectKey, Vec<Place>> {
 
         for (at, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
             let name = text(volume, "/persistentVolumeClaim/claimName");
-            let claim = key("PersistentVolumeClaim", object.namespace(), name);
+            let claim = object_key("PersistentVolumeClaim", object.namespace(), name);
             if !name.is_empty() && draft.get(&claim).is_none() {
                 let place = object.place_of(&format!("{at}/persistentVolumeClaim/claimName"));
                 missing.entry(claim).or_default().push(place);

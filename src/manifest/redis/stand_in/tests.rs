@@ -230,10 +230,10 @@ fn a_claim_for_many_nodes_gets_storage_for_many() {
     let completed = on(&claim("volumeMode: Filesystem", "ReadWriteMany"), true);
     assert_eq!(
         at(&completed, "PersistentVolumeClaim", "data", "/spec/storageClassName"),
-        Some(&json!(storage::NETWORK))
+        Some(&json!(storage::NETWORK_CLASS))
     );
     assert_eq!(
-        at(&completed, "StorageClass", storage::NETWORK, "/parameters/shared"),
+        at(&completed, "StorageClass", storage::NETWORK_CLASS, "/parameters/shared"),
         Some(&json!("true"))
     );
     let completed = on(&claim("volumeMode: Filesystem", "ReadWriteMany"), false);

@@ -6,7 +6,7 @@
 
 use super::{
     DISK, StandInDraft, format_places, provisioners, provisioners::StorageBehavior,
-    storage::NETWORK,
+    storage::NETWORK_CLASS,
 };
 use crate::manifest::{
     Object, Place, Workload,
@@ -18,7 +18,7 @@ use crate::manifest::{
 use serde_json::{Value, json};
 
 /// The volume sources that are file shares of another machine.
-const SHARES: &[&str] = &["nfs", "azureFile", "cephfs", "glusterfs"];
+const SHARE_SOURCES: &[&str] = &["nfs", "azureFile", "cephfs", "glusterfs"];
 
 /// Replaces each external PersistentVolume, and each share that a pod mounts directly.
 pub(super) fn replace(draft: &mut StandInDraft<'_>) {
@@ -87,21 +87,21 @@ fn external_source(volume: &Object) -> Option<String> {
 /// own nodes.
 fn is_external_field(name: &str) -> bool {
     ["csi", "flexVolume", "iscsi", "fc", "rbd", "cinder"].contains(&name)
-        || SHARES.contains(&name)
+        || SHARE_SOURCES.contains(&name)
         || ["Disk", "Store", "Volume"].iter().any(|ending| name.ends_with(ending))
 }
 
 fn is_network_storage(volume: &Object, source: &str) -> bool {
     let driver = text(&volume.json, "/spec/csi/driver");
-    SHARES.contains(&source)
+    SHARE_SOURCES.contains(&source)
         || provisioners::storage_by_provisioner(driver) == Some(StorageBehavior::Network)
 }
 
 /// A volume of a pod that mounts a share directly.
 struct ShareVolume {
     /// The JSON pointer to the volume.
-    at: String,
-    /// One of [`SHARES`].
+    pointer: String,
+    /// One of [`SHARE_SOURCES`].
     kind: &'static str,
     address: String,
 }
@@ -119,7 +119,7 @@ struct ShareClaim {
 fn replace_shares(draft: &mut StandInDraft<'_>) {
     let mut claims: Vec<ShareClaim> = Vec::new();
     for object in &mut draft.set.objects {
-        for ShareVolume { at, kind, address } in share_volumes(object) {
+        for ShareVolume { pointer: at, kind, address } in share_volumes(object) {
             let namespace = object.namespace().to_owned();
             let earlier = claims
                 .iter()
@@ -151,8 +151,8 @@ fn share_volumes(object: &Object) -> Vec<ShareVolume> {
 
     let mut shares = Vec::new();
     for (at, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
-        if let Some(&kind) = SHARES.iter().find(|kind| has(volume, &format!("/{kind}"))) {
-            shares.push(ShareVolume { at, kind, address: share_address(&volume[kind]) });
+        if let Some(&kind) = SHARE_SOURCES.iter().find(|kind| has(volume, &format!("/{kind}"))) {
+            shares.push(ShareVolume { pointer: at, kind, address: share_address(&volume[kind]) });
         }
     }
     shares
@@ -180,7 +180,7 @@ fn create_claim(draft: &mut StandInDraft<'_>, claim: ShareClaim) {
         "metadata": { "name": name, "namespace": namespace },
         "spec": {
             "accessModes": ["ReadWriteMany"],
-            "storageClassName": NETWORK,
+            "storageClassName": NETWORK_CLASS,
             "resources": { "requests": { "storage": "1Gi" } },
         },
     });

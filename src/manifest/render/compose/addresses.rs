@@ -145,7 +145,7 @@ impl ProjectWiring {
 enum ReachablePorts {
     All,
     /// Only those that are not bound to the host's loopback interface.
-    OnlyOpen,
+    NotOnLoopback,
 }
 
 impl Project {
@@ -275,7 +275,7 @@ impl Project {
         let services = map(&self.model, "/services");
         let mut services_by_port: BTreeMap<u16, &str> = BTreeMap::new();
         for (name, service) in services {
-            for port in published_ports(service, ReachablePorts::OnlyOpen).into_keys() {
+            for port in published_ports(service, ReachablePorts::NotOnLoopback).into_keys() {
                 services_by_port.insert(port, name.as_str());
             }
         }
@@ -387,7 +387,7 @@ fn ports_through_host(
     let uses_only_address =
         assumed_host.is_some() && !wirings.values().any(Wiring::uses_docker_host_name);
     if is_for_linux || uses_only_address {
-        Some(ReachablePorts::OnlyOpen)
+        Some(ReachablePorts::NotOnLoopback)
     } else {
         Some(ReachablePorts::All)
     }

@@ -81,7 +81,7 @@ impl Project {
         deployment.places.insert(restart_key, deployment.place.clone());
 
         self.describe_env_files(name, service, deployment);
-        for variable in self.incomplete.get(name).into_iter().flatten() {
+        for variable in self.incomplete_environments.get(name).into_iter().flatten() {
             let place = self.place(name, "environment", variable);
             deployment.places.insert(format!("{INCOMPLETE}/{variable}"), place);
         }
@@ -200,7 +200,7 @@ impl Object {
         if !self.is_built() {
             return None;
         }
-        job_libraries::ALL.iter().find_map(|library| {
+        job_libraries::JOB_LIBRARIES.iter().find_map(|library| {
             let place = self.places.get(&format!("{BUILD}/{}", library.name))?;
             Some((library, place))
         })

@@ -92,7 +92,7 @@ impl Project {
             let command_line = format!("{}{}", service["command"], service["entrypoint"]);
             let names_server = ["-server", "-sentinel"]
                 .iter()
-                .any(|suffix| products::mentions_redis_with(&command_line, suffix));
+                .any(|suffix| products::mentions_redis_with_suffix(&command_line, suffix));
             return !names_server && self.looks_like_redis(name, service);
         }
 

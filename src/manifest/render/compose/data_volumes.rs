@@ -8,9 +8,9 @@
 //! whose names end in `at` hold JSON pointers.
 
 use super::{
-    SERVICE,
-    service::{POD, append},
-    storage::{COPIED_FILE, MOUNTS, add_volume, new_claim},
+    SERVICE_LABEL,
+    service::{POD_POINTER, append},
+    storage::{COPIED_FILE, MOUNTS_POINTER, add_volume, new_claim},
 };
 use crate::manifest::{
     ImageFamily, ManifestSet, Object, Place, Roles, Workload,
@@ -61,7 +61,7 @@ pub(crate) fn with_image_volumes(
 ) -> ManifestSet {
     let mut set = set.clone();
     for service in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
-        let image = service.str_at(&format!("{POD}/containers/0/image"));
+        let image = service.str_at(&format!("{POD_POINTER}/containers/0/image"));
         if let Some(declared_paths) = image.and_then(|image| declared.get(image)) {
             rename_implicit_volume(service, declared_paths);
         }
@@ -72,15 +72,17 @@ pub(crate) fn with_image_volumes(
 /// Renames the volume that [`mount_implicit_volume`] added, according to the paths that the image
 /// declares.
 fn rename_implicit_volume(service: &mut Object, declared_paths: &[PathBuf]) {
-    let Some(mount_at) = find_implicit_entry(service, MOUNTS) else { return };
-    let Some(volume_at) = find_implicit_entry(service, &format!("{POD}/volumes")) else { return };
+    let Some(mount_at) = find_implicit_entry(service, MOUNTS_POINTER) else { return };
+    let Some(volume_at) = find_implicit_entry(service, &format!("{POD_POINTER}/volumes")) else {
+        return;
+    };
 
     let data_dir = Path::new(text(&service.json, &format!("{mount_at}/mountPath")));
     let is_declared = declared_paths.iter().any(|path| data_dir.starts_with(path));
     let name = if is_declared { IMAGE_VOLUME } else { CONTAINER_LAYER };
 
     let mut entries = vec![mount_at, volume_at];
-    for (container_at, _) in service.items_at(&format!("{POD}/initContainers")) {
+    for (container_at, _) in service.items_at(&format!("{POD_POINTER}/initContainers")) {
         entries.extend(find_implicit_entry(service, &format!("{container_at}/volumeMounts")));
     }
     for at in entries {
@@ -97,8 +99,8 @@ fn find_implicit_entry(service: &Object, list_at: &str) -> Option<String> {
 }
 
 /// Whether the data directory of a service starts with the owner that it has in the image.
-pub(crate) fn has_owner_of_image(service: &Object) -> bool {
-    let init_containers = list(&service.json, &format!("{POD}/initContainers"));
+pub(crate) fn data_directory_has_image_owner(service: &Object) -> bool {
+    let init_containers = list(&service.json, &format!("{POD_POINTER}/initContainers"));
     service.is_of_compose()
         && init_containers.iter().any(|container| container["name"] == OWNER_INIT_CONTAINER)
 }
@@ -106,7 +108,7 @@ pub(crate) fn has_owner_of_image(service: &Object) -> bool {
 /// Whether a container of a pod or pod template is an init container that was added to prepare a
 /// volume. Docker does that work without any tool of the image.
 pub(crate) fn prepares_volume(pod: &Value, container: &Value) -> bool {
-    let is_from_compose = pod["metadata"]["labels"][SERVICE].is_string();
+    let is_from_compose = pod["metadata"]["labels"][SERVICE_LABEL].is_string();
     let is_init_container = list(pod, "/spec/initContainers").contains(container);
     let name = text(container, "/name");
     let has_generated_name = name == OWNER_INIT_CONTAINER || name.starts_with("copy-");
@@ -124,7 +126,7 @@ pub(crate) fn directory_of_image(container: &Value) -> Option<&Path> {
 /// capability.
 fn depends_on_owner(deployment: &Object, redis: &Redis) -> bool {
     let is_granted = |capability: &str| has_capability(deployment, capability);
-    let run_as_user = deployment.at(&format!("{POD}/securityContext/runAsUser"));
+    let run_as_user = deployment.at(&format!("{POD_POINTER}/securityContext/runAsUser"));
     let user = run_as_user.and_then(Value::as_u64).unwrap_or(0);
     let is_root = user == 0;
 
@@ -151,10 +153,10 @@ fn has_capability(deployment: &Object, capability: &str) -> bool {
 
 /// Adds an init container that gives a new data volume the owner and mode of the image's directory,
 /// as Docker does. Does nothing if the owner does not matter.
-pub(super) fn give_owner_of_image(deployment: &mut Object, redis: &Redis) {
+pub(super) fn copy_owner_from_image(deployment: &mut Object, redis: &Redis) {
     let data = &redis.data;
     let path = if data.mount_path.is_empty() { &data.dir } else { &data.mount_path };
-    let mount = list(&deployment.json, MOUNTS)
+    let mount = list(&deployment.json, MOUNTS_POINTER)
         .iter()
         .find(|mount| Path::new(text(mount, "/mountPath")) == Path::new(path));
     let Some(mount) = mount else { return };
@@ -169,8 +171,8 @@ pub(super) fn give_owner_of_image(deployment: &mut Object, redis: &Redis) {
         "command": ["sh", "-c", COPY_OWNER_SCRIPT, path],
         "volumeMounts": [{ "name": mount["name"], "mountPath": "/new" }],
     });
-    append(deployment, &format!("{POD}/initContainers"), init_container, &data.place);
-    pointer::remove(&mut deployment.json, &format!("{POD}/securityContext/fsGroup"));
+    append(deployment, &format!("{POD_POINTER}/initContainers"), init_container, &data.place);
+    pointer::remove(&mut deployment.json, &format!("{POD_POINTER}/securityContext/fsGroup"));
 }
 
 /// If Redis writes into a mounted folder that also has other files, replaces that mount by a claim
@@ -195,7 +197,7 @@ pub(super) fn claim_for_sentinel_folder(
     let folder = Path::new(file).parent()?;
     let deployment = set.get(&server.id.workload)?;
     let (mount_at, _) = deployment
-        .items_at(MOUNTS)
+        .items_at(MOUNTS_POINTER)
         .find(|(_, mount)| Path::new(text(mount, "/mountPath")) == folder)?;
     let place = deployment.place_of(&mount_at);
     let claim = claim_with_copies(set, server, &mount_at, "chmod -R a+w /to".to_owned(), &place)?;
@@ -236,7 +238,7 @@ fn claim_with_copies(
     last_command: String,
     place: &Place,
 ) -> Option<Object> {
-    let volumes_at = format!("{POD}/volumes");
+    let volumes_at = format!("{POD_POINTER}/volumes");
     let deployment = set.get(&server.id.workload)?;
     let mount = deployment.at(mount_at).filter(|mount| mount["readOnly"] == false)?;
     let volumes = list(&deployment.json, &volumes_at);
@@ -261,7 +263,7 @@ fn claim_with_copies(
         json!({ "name": "data", "persistentVolumeClaim": { "claimName": claim_name } });
 
     let deployment = set.objects.iter_mut().find(|object| object.key() == server.id.workload)?;
-    append(deployment, &format!("{POD}/initContainers"), init_container, place);
+    append(deployment, &format!("{POD_POINTER}/initContainers"), init_container, place);
     append(deployment, &volumes_at, data_volume, place);
     pointer::set(&mut deployment.json, &format!("{mount_at}/name"), json!("data"));
     Some(new_claim(&claim_name, place))
@@ -294,7 +296,7 @@ fn replace_anonymous_volume(service: &mut Object, redis: &Redis) -> Option<Objec
     let mount = service.at(&redis.data.mount);
     let volume_name = mount.map(|mount| mount["name"].clone()).unwrap_or_default();
     let (volume_at, _) = service
-        .items_at(&format!("{POD}/volumes"))
+        .items_at(&format!("{POD_POINTER}/volumes"))
         .find(|(_, volume)| volume["name"] == volume_name && volume["emptyDir"].is_object())?;
 
     let claim_name = format!("anonymous-{}-{}", service.name(), redis.data.mount_path);

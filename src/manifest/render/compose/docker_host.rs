@@ -32,7 +32,7 @@ impl Project {
         let name = deployment.service_name().to_owned();
 
         self.mount_unlisted_data_dir(deployment, &name, redis, &mut set.remarks);
-        data_volumes::give_owner_of_image(deployment, redis);
+        data_volumes::copy_owner_from_image(deployment, redis);
         self.report_open_port(deployment, &name, redis.server.port, &mut set.remarks);
         self.report_missing_restart(deployment, &name, &mut set.remarks);
     }
@@ -133,7 +133,8 @@ impl Project {
         };
 
         let owner = self.network_owner(deployment.service_name()).to_owned();
-        let open = self.ports_open_to_others(&owner).find(|port| listener.may_have(port.target));
+        let open =
+            self.ports_open_to_others(&owner).find(|port| listener.may_listen_on(port.target));
         if let Some(ComposePort { target, .. }) = open {
             let place = self.place(&owner, "ports", &target.to_string());
             deployment.places.insert(format!("{OPEN_LISTENER}{target}"), place);

@@ -60,7 +60,7 @@ impl Project {
         );
         let content = match build["dockerfile_inline"].as_str() {
             Some(inline) => inline.to_owned(),
-            None if self.trust.is_inside(&dockerfile) => {
+            None if self.trust.is_inside_repository(&dockerfile) => {
                 files::read_text(&dockerfile, self.trust.root()).ok()?
             }
             None => return None,
@@ -99,7 +99,7 @@ impl RedisBuild {
     pub(super) fn digest(&self, trust: &Trust) -> String {
         let mut hash = Sha256::new();
         hash.update(&self.options_digest);
-        for file in self.files.iter().filter(|file| trust.is_inside(file)) {
+        for file in self.files.iter().filter(|file| trust.is_inside_repository(file)) {
             // The build would report a file that cannot be read.
             let Ok(bytes) = fs::read(file.under(trust.root())) else { continue };
             for line in code_lines(&String::from_utf8_lossy(&bytes)) {
@@ -138,7 +138,10 @@ fn files_below(mut pending: Vec<PathBuf>, trust: &Trust) -> Vec<PathBuf> {
     let root = trust.root();
     let mut all_files = Vec::new();
     while let Some(path) = pending.pop() {
-        if !trust.is_inside(&path) || path.under(root).is_symlink() || path.ends_with(".git") {
+        if !trust.is_inside_repository(&path)
+            || path.under(root).is_symlink()
+            || path.ends_with(".git")
+        {
             continue;
         }
         pending.extend(root.entries(&path).unwrap_or_default());

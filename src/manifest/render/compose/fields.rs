@@ -15,12 +15,12 @@ use super::{
     canonical::scalar,
     command::SplitCommand,
     network::network_keys,
-    service::{CONTAINER, user_id},
+    service::{CONTAINER_POINTER, user_id},
 };
 use crate::{
     base::{
         assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
-        products::is_redis_with,
+        products::is_redis_with_suffix,
     },
     manifest::{
         Object, Place,
@@ -49,13 +49,13 @@ const WITHOUT_EFFECT: &str = "annotations attach cgroup cpu_count cpu_percent cp
 
 /// The prefix of the annotations of ignored fields. Each holds a digest of the field's value, so
 /// that `gate` sees a change.
-const IGNORED: &str = "ignored.redis-conformance.io/";
+const IGNORED_PREFIX: &str = "ignored.redis-conformance.io/";
 /// The prefix of the keys in `Object::places` for the ignored fields of an application, which is
 /// any service other than a Redis or Sentinel.
 const IGNORED_IN_APPLICATION: &str = "ignored-in-application/";
 /// The key that is recorded when another service changes the data or the persistence of Redis at
 /// each `docker compose up`. A run does not repeat that change.
-const SETUP: &str = "setup-by-client";
+const SETUP_BY_CLIENT: &str = "setup-by-client";
 /// Redis has fewer threads and child processes than this.
 const ENOUGH_PROCESSES: i64 = 32;
 /// With fewer open files Redis may not start.
@@ -98,7 +98,7 @@ impl IgnoredField {
     }
 
     fn display_name(&self) -> String {
-        if self.key == SETUP {
+        if self.key == SETUP_BY_CLIENT {
             "another service's setup".to_owned()
         } else {
             format!("`{}`", field_name(self.key))
@@ -163,7 +163,7 @@ const SERVER_FIELDS: &[IgnoredField] = &[
         matters: has_custom_profile,
         ..always("security_opt", VerdictEffect::Helps, VerdictTopic::Any)
     },
-    in_context(SETUP, VerdictEffect::Decides, VerdictTopic::Any),
+    in_context(SETUP_BY_CLIENT, VerdictEffect::Decides, VerdictTopic::Any),
     always("shm_size", VerdictEffect::Helps, VerdictTopic::Capacity),
     IgnoredField {
         matters: is_signal_without_save,
@@ -316,7 +316,7 @@ fn commands(service: &Value) -> Vec<roles::ScriptCommand> {
 fn only_sets_owners(service: &Value) -> bool {
     let commands = commands(service);
     !commands.is_empty()
-        && commands.iter().all(|command| command.is_followed || keeps_content(command))
+        && commands.iter().all(|command| command.calls_recorded_script || keeps_content(command))
 }
 
 /// Whether a command is known not to change the content of any file.
@@ -354,12 +354,12 @@ fn changes_data(command: &roles::ScriptCommand, redis_name: &str) -> bool {
         "config set save",
     ];
     command.is_redis_cli()
-        && command.is_given(redis_name)
-        && CHANGES.iter().any(|change| command.is_given(change))
+        && command.contains_words(redis_name)
+        && CHANGES.iter().any(|change| command.contains_words(change))
 }
 
 fn starts_server(command: &roles::ScriptCommand) -> bool {
-    ["-server", "-sentinel"].iter().any(|suffix| is_redis_with(command.program(), suffix))
+    ["-server", "-sentinel"].iter().any(|suffix| is_redis_with_suffix(command.program(), suffix))
 }
 
 /// Whether `privileged` is set for a service that starts a shell or a shell script.
@@ -460,8 +460,11 @@ impl Project {
     fn record_ignored_setup(&self, object: &mut Object, name: &str) {
         for (other_name, other) in map(&self.model, "/services") {
             if other_name != name && changes_data_at_start(other, name) {
-                self.record_ignored_field(object, SETUP, &command_line(other).into());
-                object.places.insert(format!("{IGNORED}{SETUP}"), self.place(other_name, "", ""));
+                self.record_ignored_field(object, SETUP_BY_CLIENT, &command_line(other).into());
+                object.places.insert(
+                    format!("{IGNORED_PREFIX}{SETUP_BY_CLIENT}"),
+                    self.place(other_name, "", ""),
+                );
                 return;
             }
         }
@@ -491,7 +494,7 @@ impl Project {
         let service = &self.model["services"][&name];
         // A container gets the capabilities of `cap_add` only together with a `cap_drop`.
         let has_capabilities =
-            object.at(&format!("{CONTAINER}/securityContext/capabilities")).is_some();
+            object.at(&format!("{CONTAINER_POINTER}/securityContext/capabilities")).is_some();
 
         for field in all_application_fields() {
             let is_enforced = field.key == "cap_add" && has_capabilities;
@@ -504,7 +507,7 @@ impl Project {
 
     /// Records that the field with this key is ignored, with a digest of `value`.
     pub(super) fn record_ignored_field(&self, object: &mut Object, key: &str, value: &Value) {
-        let annotation = format!("{IGNORED}{key}");
+        let annotation = format!("{IGNORED_PREFIX}{key}");
         let digest = format!("{:.12x}", Sha256::digest(value.to_string()));
         annotate(object, &annotation, digest);
 
@@ -522,7 +525,7 @@ impl Object {
 
         let mut recorded = Vec::new();
         for field in SERVER_FIELDS {
-            if let Some(place) = self.places.get(&format!("{IGNORED}{}", field.key)) {
+            if let Some(place) = self.places.get(&format!("{IGNORED_PREFIX}{}", field.key)) {
                 recorded.push((field, place));
             }
         }

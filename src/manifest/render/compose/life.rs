@@ -6,7 +6,7 @@
 //! them.
 
 use super::{
-    Project, Restart, VOLUME,
+    Project, Restart, VOLUME_ANNOTATION,
     addresses::{ProjectWiring, Wiring},
     storage,
 };
@@ -196,7 +196,7 @@ impl Object {
     /// Returns the name of the Docker volume that this claim stands for.
     pub(crate) fn docker_volume(&self) -> Option<&str> {
         // The annotation reads `volume NAME`, followed by driver options after commas.
-        self.annotation(VOLUME)?.strip_prefix("volume ")?.split(',').next()
+        self.annotation(VOLUME_ANNOTATION)?.strip_prefix("volume ")?.split(',').next()
     }
 
     /// Returns the assumptions for running a service on a cluster, where the kubelet gives a
@@ -205,7 +205,7 @@ impl Object {
     /// The first applies to a pass, with the effect `on_pass`. The second applies to a failure that
     /// is about a missing file.
     pub(crate) fn files_lost_on_cluster(&self, on_pass: VerdictEffect) -> [Assumption; 2] {
-        let files = format!("the files of {}", self.subject());
+        let files = format!("the files of {}", self.report_name());
         let message = format!(
             "on a cluster a restart keeps only the volumes, and Docker also keeps {files}; use \
              the target local or docker"

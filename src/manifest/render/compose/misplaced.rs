@@ -4,7 +4,8 @@
 //! that reports and fixes can refer to it.
 
 use super::{
-    Project, service::POD, source_map::ComposeFile, storage::MOUNTS, unset::VariableUsage,
+    Project, service::POD_POINTER, source_map::ComposeFile, storage::MOUNTS_POINTER,
+    unset::VariableUsage,
 };
 use crate::{
     base::{products, root::BaseFolder},
@@ -99,9 +100,9 @@ fn may_set_data_dir(usage: &VariableUsage) -> bool {
 /// mounted there.
 fn pointers_to_claim(deployment: &Object, target: &Value) -> Option<[String; 2]> {
     let (mount_pointer, mount) =
-        deployment.items_at(MOUNTS).find(|(_, mount)| mount["mountPath"] == *target)?;
+        deployment.items_at(MOUNTS_POINTER).find(|(_, mount)| mount["mountPath"] == *target)?;
     let (volume_pointer, _) =
-        deployment.items_at(&format!("{POD}/volumes")).find(|(_, volume)| {
+        deployment.items_at(&format!("{POD_POINTER}/volumes")).find(|(_, volume)| {
             volume["name"] == mount["name"] && volume["persistentVolumeClaim"].is_object()
         })?;
     Some([mount_pointer, volume_pointer])
@@ -127,7 +128,7 @@ fn is_used_for_other_files(target: &str, service: &Value, redis: &Redis) -> bool
 /// service's own name do not count.
 fn is_named_for_other_files(path: &str, service_name: &str) -> bool {
     words(path)
-        .filter(|word| Volume::OTHER_FILES.contains(word))
+        .filter(|word| Volume::NON_DATA_WORDS.contains(word))
         .any(|word| words(service_name).all(|service_word| service_word != word))
 }
 
@@ -145,7 +146,7 @@ impl Object {
     /// volume, if it has one.
     pub(crate) fn misplaced_volume(&self) -> Option<(&str, Place)> {
         let (mount_pointer, mount) =
-            self.items_at(MOUNTS).find(|(_, mount)| mount["name"] == MISPLACED_VOLUME)?;
+            self.items_at(MOUNTS_POINTER).find(|(_, mount)| mount["name"] == MISPLACED_VOLUME)?;
         Some((text(mount, "/mountPath"), self.place_of(&mount_pointer)))
     }
 

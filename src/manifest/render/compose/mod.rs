@@ -81,7 +81,7 @@ pub(crate) use built::BuiltImage;
 #[cfg(target_os = "linux")]
 pub(crate) use data_volumes::directory_of_image;
 pub(crate) use data_volumes::{
-    CONTAINER_LAYER, has_owner_of_image, keep_anonymous_volumes, prepares_volume,
+    CONTAINER_LAYER, data_directory_has_image_owner, keep_anonymous_volumes, prepares_volume,
     with_image_volumes,
 };
 pub(crate) use development::{Development, is_for_development};
@@ -108,19 +108,19 @@ pub(crate) use words::in_compose_words;
 
 /// The label by which Docker Compose marks the resources of a service. Its value is the name of the
 /// service.
-pub(crate) const SERVICE: &str = "com.docker.compose.service";
+pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
 /// The annotation of a ConfigMap that holds a bind-mounted file or folder. Its value is the path in
 /// the project.
-pub(crate) const BOUND_PATH: &str = "redis-conformance.io/bound-path";
+pub(crate) const BOUND_PATH_ANNOTATION: &str = "redis-conformance.io/bound-path";
 /// The annotation of a claim that says which volume or folder of the host it stands for.
-pub(crate) const VOLUME: &str = "redis-conformance.io/compose-volume";
+pub(crate) const VOLUME_ANNOTATION: &str = "redis-conformance.io/compose-volume";
 /// The annotation of a Redis that is built from a Dockerfile. Its value is a hash of the inputs of
 /// the build.
-pub(crate) const BUILD: &str = "redis-conformance.io/compose-build";
+pub(crate) const BUILD_ANNOTATION: &str = "redis-conformance.io/compose-build";
 
 /// The annotation with the reason why a service cannot run here. `Object::places` has the location
 /// under the same key.
-const OBSTACLE: &str = "redis-conformance.io/obstacle";
+const OBSTACLE_ANNOTATION: &str = "redis-conformance.io/obstacle";
 /// The annotation with the settings that unset variables decide: `maxmemory=LIMIT,timeout=IDLE`.
 const UNSET_SETTINGS: &str = "redis-conformance.io/unset-settings";
 /// The annotation with the unset variables of a service, other than passwords.
@@ -148,18 +148,18 @@ struct Project {
     /// The services, volumes, networks, configs and secrets, with all variables filled in.
     model: Value,
     /// The source files, for finding the location of a field.
-    written: ComposeSourceMap,
+    source_map: ComposeSourceMap,
     /// The folder that relative paths start from.
     folder: PathBuf,
     /// Whether a variable or a file sets the `name` of the model. Otherwise the name is a guess,
     /// because the folder of a checkout may have any name.
-    is_named: bool,
+    has_explicit_name: bool,
     /// The env files that provide variables for the Compose files, whether they exist or not.
     env_files: Vec<PathBuf>,
     /// The unset variables of Redis services that got a stand-in value, each with its uses.
-    unset: BTreeMap<String, Vec<VariableUsage>>,
+    unset_variables: BTreeMap<String, Vec<VariableUsage>>,
     /// For each service, its environment variables whose values refer to an unset variable.
-    incomplete: BTreeMap<String, Vec<String>>,
+    incomplete_environments: BTreeMap<String, Vec<String>>,
     /// The services and included projects that cannot be read completely.
     unread: Vec<UnreadService>,
 }
@@ -205,12 +205,12 @@ impl Project {
         Self {
             trust: trust.clone(),
             model: Value::Null,
-            written: ComposeSourceMap::default(),
+            source_map: ComposeSourceMap::default(),
             folder: PathBuf::new(),
-            is_named: false,
+            has_explicit_name: false,
             env_files: Vec::new(),
-            unset: BTreeMap::new(),
-            incomplete: BTreeMap::new(),
+            unset_variables: BTreeMap::new(),
+            incomplete_environments: BTreeMap::new(),
             unread: Vec::new(),
         }
     }
@@ -224,7 +224,7 @@ impl Project {
     /// Returns the location of a field of a service, or of the service itself if `field` is empty.
     /// If `entry` is not empty, returns the location of the field's entry with that key or text.
     fn place(&self, service: &str, field: &str, entry: &str) -> Place {
-        self.written.place(&format!("{}/{field}", pointer::join("/services", service)), entry)
+        self.source_map.place(&format!("{}/{field}", pointer::join("/services", service)), entry)
     }
 
     /// Gives each service without an image the image that `images` has for one of its ports.
@@ -243,7 +243,7 @@ impl Project {
             let message = format!(
                 "{name} is not built: it runs {image}, which the manifests have for its port"
             );
-            remarks.push((self.written.place(&format!("/services/{name}/build"), ""), message));
+            remarks.push((self.source_map.place(&format!("/services/{name}/build"), ""), message));
         }
     }
 
@@ -258,7 +258,7 @@ impl Project {
         let roles = Roles::of(&set);
         let addresses = self.addresses(&set, &roles);
         if let Some(variable) = addresses.host_variable() {
-            self.unset.remove(variable);
+            self.unset_variables.remove(variable);
         }
         self.record_lifecycles(&mut set, &roles, &addresses);
 
@@ -377,7 +377,7 @@ impl Project {
     /// Whether the name, the command, the build or a port of a service suggests that it is a Redis.
     fn looks_like_redis(&self, name: &str, service: &Value) -> bool {
         let command_line = format!("{}{}", service["command"], service["entrypoint"]);
-        if is_server_name(name) || products::mentions_redis_with(&command_line, "-server") {
+        if is_server_name(name) || products::mentions_redis_with_suffix(&command_line, "-server") {
             return true;
         }
 
@@ -421,7 +421,7 @@ impl Project {
         self.apply_security_settings(object, &name, redis);
         self.record_ignored_in_server(object, &name, server);
         if let Some(build) = self.redis_build(service) {
-            annotate(object, BUILD, build.digest(&self.trust));
+            annotate(object, BUILD_ANNOTATION, build.digest(&self.trust));
         }
         self.record_project_env_files(object);
 
@@ -466,7 +466,7 @@ impl Project {
         service: &'p str,
     ) -> impl Iterator<Item = (&'p String, &'p VariableUsage)> {
         let mut uses = Vec::new();
-        for (variable, usages) in &self.unset {
+        for (variable, usages) in &self.unset_variables {
             for usage in usages {
                 if usage.service == service && !is_password(usage.option().unwrap_or(variable)) {
                     uses.push((variable, usage));
@@ -503,7 +503,7 @@ impl Object {
     #[doc(hidden)]
     #[must_use]
     pub fn is_of_compose(&self) -> bool {
-        self.at("/metadata/labels").is_some_and(|labels| labels.get(SERVICE).is_some())
+        self.at("/metadata/labels").is_some_and(|labels| labels.get(SERVICE_LABEL).is_some())
     }
 
     /// If a Redis of a Compose file does not start after a reboot, returns the location for its
@@ -514,7 +514,7 @@ impl Object {
 
     /// Returns the ports of a Redis, Sentinel or proxy that a Compose file publishes to other
     /// machines, with their locations.
-    pub(crate) fn open_listeners(&self) -> impl Iterator<Item = (u16, &Place)> {
+    pub(crate) fn published_listener_ports(&self) -> impl Iterator<Item = (u16, &Place)> {
         self.places.iter().filter_map(|(key, place)| {
             let port = key.strip_prefix(OPEN_LISTENER)?.parse().ok()?;
             Some((port, place))
@@ -522,14 +522,14 @@ impl Object {
     }
 
     /// Returns the location where a Compose file publishes the port of a Redis to other machines.
-    pub(crate) fn open_port(&self) -> Option<Place> {
+    pub(crate) fn published_redis_port_place(&self) -> Option<Place> {
         self.places.get(OPEN_PORT).cloned()
     }
 
     /// Marks the port of a Redis as published, without changing any file. Returns `false` if it is
     /// published already.
     pub(crate) fn publish_port(&mut self) -> bool {
-        if self.open_port().is_some() {
+        if self.published_redis_port_place().is_some() {
             return false;
         }
         self.places.insert(OPEN_PORT.to_owned(), self.place.clone());
@@ -575,7 +575,7 @@ impl Object {
     }
 
     /// Returns the name of the object in a report: `Deployment shop/redis`, or `service redis`.
-    pub(crate) fn subject(&self) -> String {
+    pub(crate) fn report_name(&self) -> String {
         if self.is_of_compose() {
             format!("service {}", self.service_name())
         } else {
@@ -585,7 +585,7 @@ impl Object {
 
     /// Returns the name of the Compose service, or an empty text for any other object.
     fn service_name(&self) -> &str {
-        self.json["metadata"]["labels"][SERVICE].as_str().unwrap_or_default()
+        self.json["metadata"]["labels"][SERVICE_LABEL].as_str().unwrap_or_default()
     }
 
     fn annotation(&self, key: &str) -> Option<&str> {
@@ -594,14 +594,14 @@ impl Object {
 
     /// Marks the Redis of this workload as untestable, for this reason.
     pub(in crate::manifest) fn set_obstacle(&mut self, place: Place, reason: String) {
-        self.places.insert(OBSTACLE.into(), place);
-        annotate(self, OBSTACLE, reason);
+        self.places.insert(OBSTACLE_ANNOTATION.into(), place);
+        annotate(self, OBSTACLE_ANNOTATION, reason);
     }
 
     /// Returns the location and the reason that [`Self::set_obstacle`] stored.
     pub(in crate::manifest) fn compose_obstacle(&self) -> Option<(Place, String)> {
-        let reason = self.annotation(OBSTACLE)?;
-        Some((self.place_of(OBSTACLE), reason.to_owned()))
+        let reason = self.annotation(OBSTACLE_ANNOTATION)?;
+        Some((self.place_of(OBSTACLE_ANNOTATION), reason.to_owned()))
     }
 
     /// Returns the env files that provide variables for the project of a Redis.

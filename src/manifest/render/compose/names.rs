@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// The annotation of a Service with the host name that it stands for.
-pub(super) const HOST: &str = "redis-conformance.io/compose-host";
+pub(super) const HOST_ANNOTATION: &str = "redis-conformance.io/compose-host";
 /// The fields of an object that may hold a host name.
 const FIELDS_WITH_HOSTS: [&str; 5] = [
     "/spec/template/spec/containers/0/command",
@@ -20,9 +20,9 @@ const FIELDS_WITH_HOSTS: [&str; 5] = [
     "/data",
 ];
 /// In a report, the name of an object follows one of these texts.
-const BEFORE_NAMES: [&str; 5] = ["default/", "claim ", "Service ", "container ", "uses: {"];
+const OBJECT_NAME_PREFIXES: [&str; 5] = ["default/", "claim ", "Service ", "container ", "uses: {"];
 /// The maximum length of a DNS label.
-const LONGEST_LABEL: usize = 63;
+const MAX_LABEL_LENGTH: usize = 63;
 /// The room that a substitute leaves for a suffix such as `-2`.
 const SUFFIX_ROOM: usize = 8;
 /// The characters of the parts that Kubernetes adds to a Deployment's name to name its pods.
@@ -38,11 +38,11 @@ pub(super) fn to_kubernetes_name(name: &str) -> String {
 /// in `taken`, and adds it there.
 pub(super) fn substitute(name: &str, taken: &mut HashSet<String>) -> String {
     let mut valid_name = to_kubernetes_name(name);
-    if valid_name == name && name.len() <= LONGEST_LABEL {
+    if valid_name == name && name.len() <= MAX_LABEL_LENGTH {
         return valid_name;
     }
 
-    valid_name.truncate(LONGEST_LABEL - SUFFIX_ROOM);
+    valid_name.truncate(MAX_LABEL_LENGTH - SUFFIX_ROOM);
     let mut candidate = to_kubernetes_name(&valid_name);
     let mut number = 1;
     while !taken.insert(candidate.clone()) {
@@ -150,7 +150,7 @@ impl ComposeNames {
         replace_words(text, |preceding_text, word| {
             let written_name = self.0.get(word)?;
             let names_an_object =
-                BEFORE_NAMES.iter().any(|prefix| preceding_text.ends_with(prefix));
+                OBJECT_NAME_PREFIXES.iter().any(|prefix| preceding_text.ends_with(prefix));
             names_an_object.then_some(written_name.as_str())
         })
     }
@@ -196,7 +196,7 @@ impl Object {
         if self.is_of_compose() {
             return self.service_name();
         }
-        if let Some(host) = self.annotation(HOST) {
+        if let Some(host) = self.annotation(HOST_ANNOTATION) {
             return host;
         }
         match self.docker_volume() {
@@ -207,7 +207,8 @@ impl Object {
 
     /// Whether this is the claim for the volume with this key in a Compose file.
     pub(crate) fn is_of_volume(&self, key: &str) -> bool {
-        self.annotation(super::VOLUME).is_some() && to_kubernetes_name(key) == self.name()
+        self.annotation(super::VOLUME_ANNOTATION).is_some()
+            && to_kubernetes_name(key) == self.name()
     }
 }
 
@@ -252,7 +253,7 @@ mod tests {
             let names: HashSet<String> = hosts.iter().map(|host| substitute_host(host, &mut taken)).collect();
             prop_assert_eq!(names.len(), hosts.len());
             for name in names {
-                prop_assert!(name == to_kubernetes_name(&name) && name.len() <= LONGEST_LABEL && name.starts_with(char::is_alphabetic), "{}", name);
+                prop_assert!(name == to_kubernetes_name(&name) && name.len() <= MAX_LABEL_LENGTH && name.starts_with(char::is_alphabetic), "{}", name);
             }
         }
     }

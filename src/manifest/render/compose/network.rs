@@ -8,12 +8,12 @@
 //! Kubernetes field can hold are extra keys of `Object::places`, the map of source locations.
 
 use super::{
-    Project, SERVICE,
+    Project, SERVICE_LABEL,
     addresses::address_of,
     annotate,
     dns::{ComposeEndpoint, ENDPOINT, HOST_MODE},
     is_redis_service,
-    names::{HOST, rename_hosts, substitute_host, words_with_dash},
+    names::{HOST_ANNOTATION, rename_hosts, substitute_host, words_with_dash},
     port::{ComposePort, port_entries},
     service::replicas,
 };
@@ -125,8 +125,8 @@ impl Project {
         let json = json!({
             "apiVersion": "v1",
             "kind": "Service",
-            "metadata": { "name": substitute, "annotations": { HOST: host } },
-            "spec": { "clusterIP": "None", "selector": { SERVICE: name }, "ports": ports },
+            "metadata": { "name": substitute, "annotations": { HOST_ANNOTATION: host } },
+            "spec": { "clusterIP": "None", "selector": { SERVICE_LABEL: name }, "ports": ports },
         });
         Object::made(json, self.place(name, "", ""))
     }
@@ -162,7 +162,7 @@ impl Project {
             outside: self.outside_resolver(service),
             depends_on: map(service, "/depends_on").keys().cloned().collect(),
             has_unknown_network,
-            is_named: self.is_named,
+            is_named: self.has_explicit_name,
         }
     }
 

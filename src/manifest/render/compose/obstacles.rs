@@ -23,7 +23,8 @@ impl Project {
         name: &str,
         service: &Value,
     ) -> Result<(), ManifestError> {
-        if let Some(place) = self.written.files.iter().find_map(|file| file.repeated_key.clone()) {
+        if let Some(place) = self.source_map.files.iter().find_map(|file| file.repeated_key.clone())
+        {
             let message =
                 "this key is defined twice, which Docker Compose refuses: merge the two, \
                          or remove one"
@@ -117,7 +118,7 @@ impl Project {
                 "the unset variable {variable} decides `{}`; set it in the environment or in .env",
                 usage.option()?
             );
-            return Some((self.written.place_of_variable(variable), reason));
+            return Some((self.source_map.place_of_variable(variable), reason));
         }
 
         let has_master = ["replicaof", "sentinel"]

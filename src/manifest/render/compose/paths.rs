@@ -161,8 +161,9 @@ pub(in crate::manifest) fn files_named_in_env(file: &Path, trust: &Trust) -> Opt
     let folder = file.with_file_name("");
     let chosen: Vec<PathBuf> = names.split(separator).map(|name| folder.join(name)).collect();
 
-    let are_usable =
-        chosen.iter().all(|file| file.under(trust.root()).is_file() && trust.is_inside(file));
+    let are_usable = chosen
+        .iter()
+        .all(|file| file.under(trust.root()).is_file() && trust.is_inside_repository(file));
     are_usable.then_some(chosen)
 }
 

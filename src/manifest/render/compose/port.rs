@@ -1,6 +1,6 @@
 //! Parses the entries of a Compose service's `ports` and `expose`, in their short and long forms.
 
-use crate::manifest::object::{json::list, workload::number};
+use crate::manifest::object::{json::list, workload::as_port_number};
 use serde_json::Value;
 
 /// A port that a service publishes on its host.
@@ -84,7 +84,7 @@ impl PortFields {
         Some(Self {
             host_ip: as_text(&entry["host_ip"]),
             published: as_text(&entry["published"]),
-            target: number(&entry["target"])?,
+            target: as_port_number(&entry["target"])?,
             protocol: as_text(&entry["protocol"]),
         })
     }

@@ -112,7 +112,7 @@ pub(super) fn resolve(
     // The first pass finds the unset variables, because a stand-in depends on every use of its
     // variable.
     let mut resolver = Resolver::new(trust).read(paths, folder)?;
-    let mut unset = std::mem::take(&mut resolver.project.unset);
+    let mut unset = std::mem::take(&mut resolver.project.unset_variables);
     let mut remarks = Remarks::new();
     let mut files = BTreeSet::new();
 
@@ -124,7 +124,7 @@ pub(super) fn resolve(
             .collect();
 
         let names: Vec<&str> = unset.keys().map(String::as_str).collect();
-        let place = resolver.project.written.place_of_variable(first_unset);
+        let place = resolver.project.source_map.place_of_variable(first_unset);
         remarks.push((place, stand_in_message(&names, trust)));
 
         // A variable that has a value in a sample no longer counts as unset.
@@ -134,7 +134,7 @@ pub(super) fn resolve(
         let second_pass =
             Resolver { stand_ins, parsed_files: resolver.parsed_files, ..Resolver::new(trust) };
         resolver = second_pass.read(paths, folder)?;
-        unset.append(&mut resolver.project.unset);
+        unset.append(&mut resolver.project.unset_variables);
     }
 
     resolver.read_service_env_files()?;
@@ -142,7 +142,7 @@ pub(super) fn resolve(
 
     remarks.extend(resolver.environment.remarks());
     files.extend(resolver.parsed_files.into_keys().chain(resolver.environment.files));
-    Ok(Resolved { project: Project { unset, ..resolver.project }, remarks, files })
+    Ok(Resolved { project: Project { unset_variables: unset, ..resolver.project }, remarks, files })
 }
 
 fn stand_in_message(unset_names: &[&str], trust: &Trust) -> String {
@@ -223,9 +223,9 @@ impl Resolver {
         self.project.model = self.resolve_part(&top_level, &self.guard.clone())?;
         self.project.model["name"] = name.into();
 
-        self.project.incomplete = unset::incomplete_environments(&self.project.model);
-        self.project.unset = unset::take_usages(&mut self.project.model);
-        self.project.unset.retain(|name, _| !self.stand_ins.contains_key(name));
+        self.project.incomplete_environments = unset::incomplete_environments(&self.project.model);
+        self.project.unset_variables = unset::take_usages(&mut self.project.model);
+        self.project.unset_variables.retain(|name, _| !self.stand_ins.contains_key(name));
         Ok(self)
     }
 
@@ -240,7 +240,7 @@ impl Resolver {
         if self.guard.is_first_visit(("parsed", path)) {
             self.project.trust.note_compose_variables(&file.text);
             self.environment.read_process();
-            self.project.written.files.push(Arc::clone(&file));
+            self.project.source_map.files.push(Arc::clone(&file));
         }
 
         self.parsed_files.insert(path.to_owned(), Arc::clone(&file));
@@ -266,7 +266,7 @@ impl Resolver {
         let chosen = lookup(&[&self.environment.process, &self.variables], PROJECT_NAME)
             .and_then(|name| usable_project_name(name))
             .or_else(|| usable_project_name(&scalar(&field["name"])));
-        self.project.is_named = chosen.is_some();
+        self.project.has_explicit_name = chosen.is_some();
         if let Some(name) = chosen {
             return Ok(name);
         }
@@ -305,7 +305,7 @@ impl Resolver {
 
                 reset(&mut model, &document.tags);
                 merge(&[], &mut model, content);
-                self.project.written.add(source);
+                self.project.source_map.add(source);
             }
         }
 
@@ -428,7 +428,7 @@ impl Resolver {
     ) -> Result<Value, ManifestError> {
         let Some(first) = files.first() else { return Ok(Value::Null) };
         let inner_guard = guard
-            .follow(self.project.trust.root().real(first))
+            .follow(self.project.trust.root().canonicalize(first))
             .map_err(|refused| refused.at(place.clone()))?;
 
         let folder = match entry["project_directory"].as_str() {
@@ -545,12 +545,12 @@ impl Resolver {
         let base_name = text(&extends, "/service");
 
         let inner_guard = guard
-            .follow((self.project.trust.root().real(&base_document.file), base_name))
+            .follow((self.project.trust.root().canonicalize(&base_document.file), base_name))
             .map_err(|refused| refused.at(extending.place.clone()))?;
         let mut base =
             self.resolve_service(base_name, base_document, extending, bases, &inner_guard)?;
         let base_file = &self.parsed_files[&base_document.file];
-        self.project.written.inherit(extending.name, base_file, base_name);
+        self.project.source_map.inherit(extending.name, base_file, base_name);
 
         reset(&mut base, &document.tags["services"][name]);
         merge(&["services", name], &mut base, service);
@@ -606,7 +606,7 @@ impl Resolver {
     /// Merges the `env_file` of each service into its `environment`. These files see the variables
     /// of the top-level project, even for an included service.
     fn read_service_env_files(&mut self) -> Result<(), ManifestError> {
-        let Project { model, written, folder, .. } = &mut self.project;
+        let Project { model, source_map: written, folder, .. } = &mut self.project;
         for (name, service) in entries_mut(model, "services") {
             if service.get("env_file").is_some_and(Value::is_array) {
                 let place = written.place(&format!("/services/{name}/env_file"), "");
@@ -626,7 +626,7 @@ impl Resolver {
         for section in ["/configs", "/secrets"] {
             for (name, entry) in map(&self.project.model, section) {
                 let file = self.project.path(text(entry, "/file"));
-                let place = self.project.written.place(&format!("{section}/{name}/file"), "");
+                let place = self.project.source_map.place(&format!("{section}/{name}/file"), "");
                 check_path_is_allowed(&file, &place, &self.project.trust)?;
             }
         }
@@ -638,7 +638,8 @@ impl ExpandedDocument {
     /// Adds the resources of an included project. The document's own resources, and those of
     /// earlier includes, override them.
     fn import(&mut self, mut included: Value) {
-        for section in ["services", "volumes", "networks", "configs", "secrets", unset::USAGES] {
+        for section in ["services", "volumes", "networks", "configs", "secrets", unset::USAGES_KEY]
+        {
             for (name, included_resource) in entries_mut(&mut included, section) {
                 let resource_pointer = pointer::join(&format!("/{section}"), name);
                 if let Some(own_resource) = self.content.pointer_mut(&resource_pointer) {

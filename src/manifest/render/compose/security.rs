@@ -4,7 +4,7 @@
 use super::{
     Project,
     canonical::scalar,
-    service::{CONTAINER, POD, set_with_source, user_id},
+    service::{CONTAINER_POINTER, POD_POINTER, set_with_source, user_id},
     storage,
 };
 use crate::manifest::{Object, object::json::list, redis::roles::Redis};
@@ -36,7 +36,7 @@ impl Project {
 
         let dropped = capabilities(service, "cap_drop");
         if !dropped.is_empty() && service["privileged"] != true {
-            let pointer = format!("{CONTAINER}/securityContext/capabilities");
+            let pointer = format!("{CONTAINER_POINTER}/securityContext/capabilities");
             let changes = json!({ "drop": dropped, "add": capabilities(service, "cap_add") });
             set_with_source(object, &pointer, changes, &self.place(name, "cap_drop", ""));
         }
@@ -46,7 +46,7 @@ impl Project {
             .filter_map(|group| user_id(&scalar(group)))
             .collect();
         if !groups.is_empty() {
-            let pointer = format!("{POD}/securityContext/supplementalGroups");
+            let pointer = format!("{POD_POINTER}/securityContext/supplementalGroups");
             set_with_source(object, &pointer, json!(groups), &self.place(name, "group_add", ""));
         }
 
@@ -68,7 +68,7 @@ impl Project {
         }
 
         let place = self.place(name, "read_only", "");
-        let pointer = format!("{CONTAINER}/securityContext/readOnlyRootFilesystem");
+        let pointer = format!("{CONTAINER_POINTER}/securityContext/readOnlyRootFilesystem");
         set_with_source(object, &pointer, json!(true), &place);
         storage::mount_memory(object, &self.model, service, &place);
     }

@@ -5,7 +5,7 @@
 //! a field that does not work as written.
 
 use super::{
-    Project, Remarks, SERVICE,
+    Project, Remarks, SERVICE_LABEL,
     canonical::scalar,
     command::SplitCommand,
     names::to_kubernetes_name,
@@ -23,9 +23,9 @@ use serde_json::{Value, json};
 use std::collections::HashSet;
 
 /// The JSON pointer to the pod spec of a Deployment.
-pub(super) const POD: &str = "/spec/template/spec";
+pub(super) const POD_POINTER: &str = "/spec/template/spec";
 /// The JSON pointer to the only container of a Deployment.
-pub(super) const CONTAINER: &str = "/spec/template/spec/containers/0";
+pub(super) const CONTAINER_POINTER: &str = "/spec/template/spec/containers/0";
 
 // Docker's defaults for `stop_grace_period` and `healthcheck`.
 const DEFAULT_GRACE_SECONDS: i64 = 10;
@@ -91,7 +91,7 @@ impl<'p> ServiceConverter<'p> {
         let place = project.place(name, "", "");
         let mut deployment =
             Object::made(empty_deployment(name, service, deployment_name), place.clone());
-        deployment.places.insert(CONTAINER.to_owned(), place);
+        deployment.places.insert(CONTAINER_POINTER.to_owned(), place);
         let mut converter = Self {
             project,
             name,
@@ -101,7 +101,11 @@ impl<'p> ServiceConverter<'p> {
             remarks: Remarks::new(),
         };
 
-        converter.set_from_field(&format!("{CONTAINER}/image"), service["image"].clone(), "image");
+        converter.set_from_field(
+            &format!("{CONTAINER_POINTER}/image"),
+            service["image"].clone(),
+            "image",
+        );
         converter.add_environment();
         converter.set_command("entrypoint", "command");
         converter.set_command("command", "args");
@@ -140,7 +144,7 @@ impl<'p> ServiceConverter<'p> {
             }
             let place = self.place("environment", name);
             let variable = json!({ "name": name, "value": escape_references(&scalar(value)) });
-            append(&mut self.deployment, &format!("{CONTAINER}/env"), variable, &place);
+            append(&mut self.deployment, &format!("{CONTAINER_POINTER}/env"), variable, &place);
         }
     }
 
@@ -163,23 +167,27 @@ impl<'p> ServiceConverter<'p> {
         }
 
         let words: Vec<String> = words.iter().map(|word| escape_references(word)).collect();
-        self.set_from_field(&format!("{CONTAINER}/{container_field}"), json!(words), field);
+        self.set_from_field(&format!("{CONTAINER_POINTER}/{container_field}"), json!(words), field);
     }
 
     /// Sets the working directory, the host name and the grace period.
     fn set_process_options(&mut self) {
         if let Some(folder) = self.service["working_dir"].as_str() {
-            self.set_from_field(&format!("{CONTAINER}/workingDir"), json!(folder), "working_dir");
+            self.set_from_field(
+                &format!("{CONTAINER_POINTER}/workingDir"),
+                json!(folder),
+                "working_dir",
+            );
         }
 
         if let Some(host) = self.service["hostname"].as_str()
             && is_dns_label(host)
         {
-            self.set_from_field(&format!("{POD}/hostname"), json!(host), "hostname");
+            self.set_from_field(&format!("{POD_POINTER}/hostname"), json!(host), "hostname");
         }
 
         let grace = seconds(&self.service["stop_grace_period"]).unwrap_or(DEFAULT_GRACE_SECONDS);
-        let json_pointer = format!("{POD}/terminationGracePeriodSeconds");
+        let json_pointer = format!("{POD_POINTER}/terminationGracePeriodSeconds");
         self.set_from_field(&json_pointer, json!(grace), "stop_grace_period");
     }
 
@@ -205,14 +213,14 @@ impl<'p> ServiceConverter<'p> {
             // A folder of the host is assumed to belong to this user.
             "fsGroup": gid.unwrap_or(uid),
         });
-        self.set_from_field(&format!("{POD}/securityContext"), context, "user");
+        self.set_from_field(&format!("{POD_POINTER}/securityContext"), context, "user");
     }
 
     fn set_memory_limit(&mut self) {
         // An invalid size is skipped here.
         if let Some((field, Some(limit))) = memory_limit(self.service) {
             let resources = json!({ "limits": { "memory": limit } });
-            self.set_from_field(&format!("{CONTAINER}/resources"), resources, field);
+            self.set_from_field(&format!("{CONTAINER_POINTER}/resources"), resources, field);
         }
     }
 
@@ -236,7 +244,7 @@ impl<'p> ServiceConverter<'p> {
             "failureThreshold": (interval * retries).max(1),
             "timeoutSeconds": timeout.max(1),
         });
-        self.set_from_field(&format!("{CONTAINER}/readinessProbe"), probe, "healthcheck");
+        self.set_from_field(&format!("{CONTAINER_POINTER}/readinessProbe"), probe, "healthcheck");
     }
 
     fn add_ports(&mut self) {
@@ -257,14 +265,19 @@ impl<'p> ServiceConverter<'p> {
                 "containerPort": port.target,
                 "protocol": port.protocol,
             });
-            append(&mut self.deployment, &format!("{CONTAINER}/ports"), container_port, &place);
+            append(
+                &mut self.deployment,
+                &format!("{CONTAINER_POINTER}/ports"),
+                container_port,
+                &place,
+            );
         }
     }
 }
 
 /// Returns the JSON of a Deployment with one container that has no image or settings yet.
 fn empty_deployment(name: &str, service: &Value, deployment_name: &str) -> Value {
-    let labels = json!({ SERVICE: name });
+    let labels = json!({ SERVICE_LABEL: name });
     let container = json!({ "name": deployment_name, "env": [], "ports": [], "volumeMounts": [] });
     json!({
         "apiVersion": "apps/v1",

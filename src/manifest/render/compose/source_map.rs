@@ -72,7 +72,7 @@ impl ComposeSourceMap {
                 let definitions = self.definitions.entry(resource_pointer.clone()).or_default();
                 definitions.push(ResourceDefinition {
                     document: Arc::clone(document),
-                    at: resource_pointer,
+                    pointer: resource_pointer,
                 });
             }
         }
@@ -86,7 +86,7 @@ impl ComposeSourceMap {
         for document in &file.documents {
             if document.places.contains_key(&base_pointer) {
                 let document = Arc::clone(document);
-                definitions.push(ResourceDefinition { document, at: base_pointer.clone() });
+                definitions.push(ResourceDefinition { document, pointer: base_pointer.clone() });
             }
         }
     }
@@ -135,18 +135,18 @@ impl ComposeSourceMap {
 struct ResourceDefinition {
     document: Arc<Object>,
     /// The pointer to that part.
-    at: String,
+    pointer: String,
 }
 
 impl ResourceDefinition {
     fn place_of_field(&self, field: &str) -> Option<Place> {
-        self.document.places.get(&format!("{}{field}", self.at)).cloned()
+        self.document.places.get(&format!("{}{field}", self.pointer)).cloned()
     }
 
     /// Returns the location of an entry of a field, which may have the tag `!override`.
     fn place_of_entry(&self, field: &str, wanted: &str) -> Option<Place> {
         for tag in ["", "/!override"] {
-            let field_pointer = format!("{}{field}{tag}", self.at);
+            let field_pointer = format!("{}{field}{tag}", self.pointer);
             let entry_pointer = pointer_to_entry(&self.document, &field_pointer, wanted);
             if let Some(place) = self.document.places.get(&entry_pointer) {
                 return Some(place.clone());

@@ -7,9 +7,9 @@
 //! mount that does not work as written.
 
 use super::{
-    BOUND_PATH, STAND_IN_PASSWORD, VOLUME, annotate,
+    BOUND_PATH_ANNOTATION, STAND_IN_PASSWORD, VOLUME_ANNOTATION, annotate,
     names::to_kubernetes_name,
-    service::{POD, ServiceConverter, append},
+    service::{POD_POINTER, ServiceConverter, append},
 };
 use crate::{
     base::root::{BaseFolder, Under as _},
@@ -30,7 +30,7 @@ use std::{
 };
 
 /// The JSON pointer to the mounts of a Deployment's only container.
-pub(super) const MOUNTS: &str = "/spec/template/spec/containers/0/volumeMounts";
+pub(super) const MOUNTS_POINTER: &str = "/spec/template/spec/containers/0/volumeMounts";
 
 /// The prefix of a key in `Object::places`. It is followed by the path of a bind-mounted file of
 /// which the container gets a copy.
@@ -212,7 +212,7 @@ pub(super) fn add_volume(
     mut mount: Value,
     place: &Place,
 ) {
-    let volumes_pointer = format!("{POD}/volumes");
+    let volumes_pointer = format!("{POD_POINTER}/volumes");
     if volume["name"].is_null() {
         let index = list(&deployment.json, &volumes_pointer).len();
         volume["name"] = json!(format!("volume-{index}"));
@@ -220,7 +220,7 @@ pub(super) fn add_volume(
     mount["name"] = volume["name"].clone();
 
     append(deployment, &volumes_pointer, volume, place);
-    append(deployment, MOUNTS, mount, place);
+    append(deployment, MOUNTS_POINTER, mount, place);
 }
 
 /// Returns a PersistentVolumeClaim. Its name is `name` in a form that Kubernetes allows.
@@ -311,8 +311,8 @@ impl ServiceConverter<'_> {
         self.mount_claim(&claim_name, &on_host, target);
 
         if let Some(subpath) = entry.pointer("/volume/subpath") {
-            let last = list(&self.deployment.json, MOUNTS).len() - 1;
-            let json_pointer = format!("{MOUNTS}/{last}/subPath");
+            let last = list(&self.deployment.json, MOUNTS_POINTER).len() - 1;
+            let json_pointer = format!("{MOUNTS_POINTER}/{last}/subPath");
             pointer::set(&mut self.deployment.json, &json_pointer, subpath.clone());
         }
     }
@@ -342,7 +342,7 @@ impl ServiceConverter<'_> {
         let config_map_index = self.mounted_objects.len();
         self.mount_files(FileStore::ConfigMap, &path, target);
         if let Some(config_map) = self.mounted_objects.get_mut(config_map_index) {
-            annotate(config_map, BOUND_PATH, path_in_project);
+            annotate(config_map, BOUND_PATH_ANNOTATION, path_in_project);
         }
     }
 
@@ -362,7 +362,7 @@ impl ServiceConverter<'_> {
         if !file.is_empty() && path.under(project.trust.root()).exists() {
             self.mount_files(store, &path, &target);
         } else if let Some(inline_text) = definition["content"].as_str() {
-            let place = project.written.place(&format!("/{field}/{name}/content"), "");
+            let place = project.source_map.place(&format!("/{field}/{name}/content"), "");
             let content =
                 MountedContent::from_text(name, inline_text, Place { column: 0, ..place });
             self.mount_content(store, content, &target);
@@ -381,7 +381,7 @@ impl ServiceConverter<'_> {
     /// `on_host` describes the volume or folder that it stands for.
     fn mount_claim(&mut self, name: &str, on_host: &str, target: &MountTarget<'_>) {
         let mut claim = new_claim(name, &target.place);
-        claim.json["metadata"]["annotations"] = json!({ VOLUME: on_host });
+        claim.json["metadata"]["annotations"] = json!({ VOLUME_ANNOTATION: on_host });
         self.mounted_objects.push(claim);
 
         let volume = json!({ "persistentVolumeClaim": { "claimName": to_kubernetes_name(name) } });
@@ -432,7 +432,7 @@ impl ServiceConverter<'_> {
     /// Mounts a writable copy of the file `key` of a volume. An init container makes the copy.
     fn mount_writable_copy(&mut self, mut volume: Value, key: &str, target: &MountTarget<'_>) {
         let place = &target.place;
-        let volumes_pointer = format!("{POD}/volumes");
+        let volumes_pointer = format!("{POD_POINTER}/volumes");
         let index = list(&self.deployment.json, &volumes_pointer).len();
         let original_name = format!("volume-{index}");
         // `add_volume` gives this name to the `emptyDir` below.
@@ -450,7 +450,12 @@ impl ServiceConverter<'_> {
                 { "name": copy_name, "mountPath": "/to" },
             ],
         });
-        append(&mut self.deployment, &format!("{POD}/initContainers"), init_container, place);
+        append(
+            &mut self.deployment,
+            &format!("{POD_POINTER}/initContainers"),
+            init_container,
+            place,
+        );
 
         let mount = json!({ "mountPath": target.path, "subPath": key });
         add_volume(&mut self.deployment, json!({ "emptyDir": {} }), mount, place);

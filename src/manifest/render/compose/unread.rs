@@ -139,6 +139,6 @@ impl Project {
 /// Whether an unset variable stands at the start of a mount's target, as in `data:${DIR}`.
 fn begins_mount_target(usage: &VariableUsage) -> bool {
     usage.field == "volumes"
-        && usage.before.ends_with(':')
-        && usage.before.matches(':').count() == 1
+        && usage.text_before.ends_with(':')
+        && usage.text_before.matches(':').count() == 1
 }

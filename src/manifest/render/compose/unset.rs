@@ -45,7 +45,7 @@ const HARMLESS_OPTIONS: [(&str, &str); 9] = [
 /// The records are part of the JSON, so they follow the service through `extends` and merging.
 ///
 /// Each record is an array with the three positions below.
-pub(super) const USAGES: &str = "!unset";
+pub(super) const USAGES_KEY: &str = "!unset";
 /// The name of the variable.
 const RECORD_NAME: usize = 0;
 /// The text before the variable.
@@ -62,7 +62,7 @@ pub(super) struct VariableUsage {
     /// The field of the service, such as `command`.
     pub(super) field: String,
     /// The text of the field before the variable.
-    pub(super) before: String,
+    pub(super) text_before: String,
 }
 
 impl VariableUsage {
@@ -72,7 +72,7 @@ impl VariableUsage {
             return None;
         }
         let previous_word =
-            self.before.trim_end_matches(['"', '\'']).split_whitespace().next_back()?;
+            self.text_before.trim_end_matches(['"', '\'']).split_whitespace().next_back()?;
         previous_word.strip_prefix("--")
     }
 
@@ -93,7 +93,7 @@ impl VariableUsage {
             return harmless_default(option);
         }
 
-        let start_of_word = self.before.rsplit(' ').next().unwrap_or_default();
+        let start_of_word = self.text_before.rsplit(' ').next().unwrap_or_default();
         let name = name.to_lowercase();
         match self.field.as_str() {
             // The variable is the image's tag, so choose Redis 7.
@@ -117,7 +117,7 @@ fn harmless_default(option: &str) -> Option<&'static str> {
 impl Project {
     /// Returns the unset variables whose stand-in is the address of the host.
     pub(super) fn announced_variables(&self) -> Vec<&String> {
-        self.unset
+        self.unset_variables
             .iter()
             .filter(|(_, usages)| usages.iter().any(VariableUsage::is_announced))
             .map(|(name, _)| name)
@@ -140,7 +140,8 @@ pub(super) fn stand_in(name: &str, usages: &[VariableUsage], example: Option<&St
     usages.iter().find_map(|usage| usage.stand_in(name)).unwrap_or_default().to_owned()
 }
 
-/// Interpolates the variables in Compose documents, and records the unset ones under [`USAGES`].
+/// Interpolates the variables in Compose documents, and records the unset ones under
+/// [`USAGES_KEY`].
 ///
 /// Its methods return no error when a size limit is exceeded. `guard`, which holds the size budget,
 /// remembers that, and the caller must check it.
@@ -171,7 +172,7 @@ impl VariableFiller<'_> {
                 records_by_field.insert(field.clone(), Value::Array(records));
             }
         }
-        fields.insert(USAGES.into(), Value::Object(records_by_field));
+        fields.insert(USAGES_KEY.into(), Value::Object(records_by_field));
     }
 
     /// Interpolates every string of a field. Returns a record for each use of an unset variable.
@@ -247,7 +248,7 @@ impl VariableFiller<'_> {
                 records.push(json!([name, "", format!("{name}=")]));
             }
         }
-        merge(&[], &mut service[USAGES]["environment"], records.into());
+        merge(&[], &mut service[USAGES_KEY]["environment"], records.into());
     }
 
     /// Returns the value of a variable. `None` if it is unset or exceeds the guard's size limit.
@@ -276,7 +277,7 @@ pub(super) fn incomplete_environments(model: &Value) -> BTreeMap<String, Vec<Str
 }
 
 fn incomplete_entries(service: &Value) -> Vec<String> {
-    let incomplete_values: HashSet<&str> = list(&service[USAGES], "/environment")
+    let incomplete_values: HashSet<&str> = list(&service[USAGES_KEY], "/environment")
         .iter()
         .filter_map(|record| record[RECORD_INCOMPLETE_VALUE].as_str())
         .collect();
@@ -312,7 +313,7 @@ fn take_usages_from(
     owner: &mut Value,
     by_variable: &mut BTreeMap<String, Vec<VariableUsage>>,
 ) {
-    let records_by_field = pointer::remove(owner, &format!("/{USAGES}")).unwrap_or_default();
+    let records_by_field = pointer::remove(owner, &format!("/{USAGES_KEY}")).unwrap_or_default();
     let concerns_redis = service.is_empty() || is_redis_service(service, owner);
 
     for (field, records) in map(&records_by_field, "") {
@@ -327,7 +328,7 @@ fn take_usages_from(
                 by_variable.entry(name.into()).or_default().push(VariableUsage {
                     service: service.into(),
                     field: field.clone(),
-                    before: before.into(),
+                    text_before: before.into(),
                 });
             }
         }

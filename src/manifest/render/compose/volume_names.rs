@@ -4,7 +4,7 @@
 //! A Compose project is translated into Kubernetes objects, and each of its volumes becomes a
 //! claim. `key` is a volume's key under the top-level `volumes` of the Compose file.
 
-use super::{Project, VOLUME};
+use super::{Project, VOLUME_ANNOTATION};
 use crate::manifest::{
     ManifestSet,
     object::json::{map, text},
@@ -35,7 +35,7 @@ impl Project {
     /// Returns the name of a volume on the host. It has no project prefix if the project's name is
     /// only a guess.
     pub(super) fn volume_name(&self, key: &str) -> String {
-        if self.is_named {
+        if self.has_explicit_name {
             self.name_on_host(key)
         } else {
             self.fixed_volume_name(key).unwrap_or(key).to_owned()
@@ -62,12 +62,12 @@ pub(crate) fn with_claim_names_of(new: &ManifestSet, mut old: ManifestSet) -> Ma
     let claim_names_by_volume: HashMap<&str, &str> = new
         .objects
         .iter()
-        .filter_map(|claim| Some((claim.annotation(VOLUME)?, claim.name())))
+        .filter_map(|claim| Some((claim.annotation(VOLUME_ANNOTATION)?, claim.name())))
         .collect();
 
     let mut new_names = HashMap::new();
     for claim in &mut old.objects {
-        let Some(volume) = claim.annotation(VOLUME) else { continue };
+        let Some(volume) = claim.annotation(VOLUME_ANNOTATION) else { continue };
         let Some(&new_name) = claim_names_by_volume.get(volume) else { continue };
         let old_name = std::mem::replace(&mut claim.json["metadata"]["name"], new_name.into());
         new_names.insert(old_name, new_name);

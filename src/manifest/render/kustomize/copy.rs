@@ -14,7 +14,7 @@ use crate::{
     manifest::{
         ManifestSet,
         object::{files, json::list, pointer},
-        render::{kustomization::Kustomization, origin::PARENT},
+        render::{kustomization::Kustomization, origin::PARENT_FOLDER_ALIAS},
     },
 };
 use serde_json::{Value, json};
@@ -117,7 +117,7 @@ fn may_be_read(file: &Path, folder: &Path, trust: &Trust) -> bool {
     if file.starts_with(folder) {
         trust.admits_path(file)
     } else {
-        files::is_manifest_name(file) && trust.is_inside(file)
+        files::is_manifest_name(file) && trust.is_inside_repository(file)
     }
 }
 
@@ -168,7 +168,7 @@ impl Mirror<'_> {
                 let (key, path) = entry.split_at(path_start);
                 let file = folder.join(path);
                 if path.contains("../") && file.is_file() && trust.admits_path(&file) {
-                    let path_inside = path.replace("..", PARENT);
+                    let path_inside = path.replace("..", PARENT_FOLDER_ALIAS);
                     self.write(&folder.join(&path_inside), fs::read(file)?)?;
                     *entry = format!("{key}{path_inside}");
                 }

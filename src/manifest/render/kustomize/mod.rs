@@ -13,7 +13,7 @@ use super::{
     error_redactor::ErrorRedactor,
     hosts,
     hosts::RequestFailure,
-    ignore::is_left_out,
+    ignore::is_missing_and_ignored,
     kustomization::Kustomization,
     origin::{FileNamer, Origins},
     program,
@@ -98,7 +98,7 @@ impl KustomizeBuild {
 
         // Lines of kustomize's output mean nothing to the user. The kustomization file stands for
         // them until the origin is found.
-        manifest_set.read_in(&output.text, &file).map_err(|error| match error {
+        manifest_set.add_file_text(&output.text, &file).map_err(|error| match error {
             ManifestError::NotYaml { words: message, .. }
             | ManifestError::NotAnObject { words: message, .. } => {
                 ManifestError::Kustomize { path: file.clone(), words: message }
@@ -213,10 +213,10 @@ fn build_error(folder: &Path, message: &str, root: &BaseFolder) -> ManifestError
     let Some(file) = missing_file(message) else {
         return ManifestError::Kustomize { path, words: redactor.redacted(message) };
     };
-    let relative = files::relative(&root.real(folder), file);
+    let relative = files::relative(&root.canonicalize(folder), file);
     let problem =
         redactor.redacted(&format!("it needs {}: no such file or directory", relative.display()));
-    if is_left_out(folder, file, root) {
+    if is_missing_and_ignored(folder, file, root) {
         let words = format!("{problem}; git ignores that file, so create it first");
         ManifestError::Release { place, words }
     } else {

@@ -7,7 +7,7 @@ use crate::manifest::{
     Object, Place,
     object::{files, json::text, pointer},
     render::{
-        ignore::{is_left_out, names_secrets},
+        ignore::{is_missing_and_ignored, names_secrets},
         kustomization::Kustomization,
     },
 };
@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 /// The annotation that marks a generated object which lacks some of its entries. It is written as a
 /// JSON pointer below `metadata`, without the leading slash.
-const INCOMPLETE: &str = "annotations/redis-conformance.io~1incomplete";
+const INCOMPLETE_ANNOTATION: &str = "annotations/redis-conformance.io~1incomplete";
 
 /// An entry of a kustomization that names a missing secret file.
 pub(in crate::manifest) struct MissingSecretFile {
@@ -24,7 +24,7 @@ pub(in crate::manifest) struct MissingSecretFile {
     pub(in crate::manifest) file: PathBuf,
     pub(in crate::manifest) place: Place,
     /// The pointer to the entry.
-    at: String,
+    pointer: String,
     /// The pointer to the generator that has the entry. `None` for a resource or a patch.
     generator: Option<String>,
 }
@@ -33,7 +33,7 @@ pub(in crate::manifest) struct MissingSecretFile {
 /// [`MissingSecretFile`].
 struct SecretEntry<'k> {
     name: &'k str,
-    at: String,
+    pointer: String,
     generator: Option<String>,
 }
 
@@ -44,18 +44,18 @@ pub(in crate::manifest) fn missing_files(kustomization: &Kustomization) -> Vec<M
     entries.extend(secret_generator_inputs(object));
 
     let mut missing = Vec::new();
-    for SecretEntry { name, at: entry_pointer, generator } in entries {
+    for SecretEntry { name, pointer: entry_pointer, generator } in entries {
         if !is_local_path(name) {
             continue;
         }
         let file = files::normalize_path(&folder.join(name));
-        if is_left_out(folder, &file, root) {
+        if is_missing_and_ignored(folder, &file, root) {
             let place = object.place_of(&entry_pointer);
             missing.push(MissingSecretFile {
                 name: name.to_owned(),
                 file,
                 place,
-                at: entry_pointer,
+                pointer: entry_pointer,
                 generator,
             });
         }
@@ -72,7 +72,7 @@ fn secret_resources_and_patches(kustomization: &Object) -> Vec<SecretEntry<'_>> 
         for (entry_pointer, entry) in kustomization.items_at(field) {
             let name = text(entry, path_in_entry);
             if names_secrets(name) {
-                entries.push(SecretEntry { name, at: entry_pointer, generator: None });
+                entries.push(SecretEntry { name, pointer: entry_pointer, generator: None });
             }
         }
     }
@@ -89,7 +89,7 @@ fn secret_generator_inputs(kustomization: &Object) -> Vec<SecretEntry<'_>> {
                 if field == "/secretGenerator" || names_secrets(name) {
                     entries.push(SecretEntry {
                         name,
-                        at: entry_pointer,
+                        pointer: entry_pointer,
                         generator: Some(generator_pointer.clone()),
                     });
                 }
@@ -131,13 +131,17 @@ fn is_local_path(entry: &str) -> bool {
 /// name the generated objects.
 pub(super) fn remove_missing_files(kustomization: &mut Kustomization) {
     // In reverse, so that a removal does not shift the entries that are still to be removed.
-    for MissingSecretFile { at: entry_pointer, generator, .. } in
+    for MissingSecretFile { pointer: entry_pointer, generator, .. } in
         missing_files(kustomization).into_iter().rev()
     {
         let json = &mut kustomization.object.json;
         pointer::remove(json, &entry_pointer);
         if let Some(generator) = generator {
-            pointer::set(json, &format!("{generator}/options/{INCOMPLETE}"), "true".into());
+            pointer::set(
+                json,
+                &format!("{generator}/options/{INCOMPLETE_ANNOTATION}"),
+                "true".into(),
+            );
             pointer::set(json, &format!("{generator}/options/disableNameSuffixHash"), true.into());
         }
     }
@@ -146,5 +150,5 @@ pub(super) fn remove_missing_files(kustomization: &mut Kustomization) {
 /// Whether a generator made the object without some of its files. A key that the object lacks for
 /// that reason would look like a mistake in the manifests.
 pub(super) fn is_incomplete(object: &Object) -> bool {
-    pointer::get(&object.json["metadata"], &format!("/{INCOMPLETE}")).is_some()
+    pointer::get(&object.json["metadata"], &format!("/{INCOMPLETE_ANNOTATION}")).is_some()
 }

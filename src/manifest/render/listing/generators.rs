@@ -3,7 +3,7 @@
 //! This is part of the fast path that reads a simple kustomization without starting kustomize. A
 //! result of `None` always means that the case is not simple, so kustomize is needed.
 
-use super::{has_only, metadata};
+use super::{has_only_fields, metadata};
 use crate::{
     base::root::{BaseFolder, Under as _},
     manifest::{
@@ -32,7 +32,7 @@ fn generate(
     generator: &Value,
 ) -> Option<Object> {
     let name = generator["name"].as_str()?;
-    if name.is_empty() || !has_only(generator, &["name", "files", "options"]) {
+    if name.is_empty() || !has_only_fields(generator, &["name", "files", "options"]) {
         return None;
     }
 
@@ -95,7 +95,7 @@ fn add_file(folder: &Path, entry: &str, config_map: &mut Object, root: &BaseFold
 
     let path = files::normalize_path(&folder.join(relative_path));
     let is_plain_path = !relative_path.contains('=') && !relative_path.contains("..");
-    if !is_plain_path || !root.real(&path).starts_with(root.real(folder)) {
+    if !is_plain_path || !root.canonicalize(&path).starts_with(root.canonicalize(folder)) {
         return None;
     }
 

@@ -2,13 +2,13 @@
 //!
 //! This is part of the fast path that reads a simple kustomization without starting kustomize.
 
-use super::{INTERPRETED, has_only};
+use super::{KUSTOMIZE_MARKERS, has_only_fields};
 use crate::manifest::{Object, object::pointer};
 
 /// Applies `labels` and `commonAnnotations` to an object. `None` if kustomize is needed.
 pub(super) fn apply(kustomization: &Object, object: &mut Object) -> Option<()> {
     for (entry_pointer, entry) in kustomization.items_at("/labels") {
-        if !has_only(entry, &["pairs"]) {
+        if !has_only_fields(entry, &["pairs"]) {
             return None;
         }
         add(kustomization, &format!("{entry_pointer}/pairs"), "labels", object)?;
@@ -39,7 +39,7 @@ pub(super) fn add(
         }
 
         let is_set = object.at(&target_pointer).is_some();
-        let kustomize_acts_on_it = INTERPRETED.iter().any(|marker| key.contains(marker));
+        let kustomize_acts_on_it = KUSTOMIZE_MARKERS.iter().any(|marker| key.contains(marker));
         if !is_set || kustomize_acts_on_it {
             return None;
         }

@@ -50,7 +50,7 @@ const CLUSTER_SCOPED: [(&str, &str); 2] =
 
 /// Texts that need kustomize: it acts on annotations with these prefixes, and resolves merge keys
 /// in another order than kubectl.
-const INTERPRETED: [&str; 3] = ["config.kubernetes.io/", "kustomize.config.k8s.io/", "<<:"];
+const KUSTOMIZE_MARKERS: [&str; 3] = ["config.kubernetes.io/", "kustomize.config.k8s.io/", "<<:"];
 
 /// The `kind` that a kustomization file must have, which depends on the field that includes it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,7 @@ fn read_folder(
     parent_guard: &Guard,
     root: &BaseFolder,
 ) -> Option<Vec<Object>> {
-    let real_folder = root.real(folder);
+    let real_folder = root.canonicalize(folder);
     // The guard refuses folders that include each other, or that are nested too deeply.
     let guard = parent_guard.follow(&real_folder).ok()?;
     let kustomization = Kustomization::edited_or_read(folder, edited, root).ok().flatten()?;
@@ -155,7 +155,7 @@ fn read_entry(
     let path = files::normalize_path(&folder.join(entry));
     let real_path = real_folder.join(entry).canonicalize().ok()?;
     let is_ancestor = real_folder.starts_with(&real_path);
-    if entry.is_absolute() || root.real(&path) != real_path || is_ancestor {
+    if entry.is_absolute() || root.canonicalize(&path) != real_path || is_ancestor {
         return None;
     }
 
@@ -202,7 +202,7 @@ fn is_supported_field(
 }
 
 /// Whether a value is a map with no other fields than the `known` ones.
-fn has_only(value: &Value, known: &[&str]) -> bool {
+fn has_only_fields(value: &Value, known: &[&str]) -> bool {
     let Some(fields) = value.as_object() else { return false };
     fields.keys().all(|field| known.contains(&field.as_str()))
 }
@@ -210,12 +210,12 @@ fn has_only(value: &Value, known: &[&str]) -> bool {
 /// Returns the objects of a resource file, if kustomize would copy all of them unchanged.
 fn read_file(file: &Path, root: &BaseFolder) -> Option<Vec<Object>> {
     let text = files::read_text(file, root).ok()?;
-    if INTERPRETED.iter().any(|marker| text.contains(marker)) {
+    if KUSTOMIZE_MARKERS.iter().any(|marker| text.contains(marker)) {
         return None;
     }
 
     let mut set = ManifestSet::default();
-    set.read_in(&text, file).ok()?;
+    set.add_file_text(&text, file).ok()?;
     // The parser leaves a remark on YAML that kustomize reads in another way, such as `yes` or a
     // duplicate key.
     (set.remarks.is_empty() && set.objects.iter().all(is_plain_object)).then_some(set.objects)
@@ -327,7 +327,7 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
             .output()
             .unwrap();
         let mut built = ManifestSet::default();
-        built.read_in(&String::from_utf8(output.stdout).unwrap(), folder).unwrap();
+        built.add_file_text(&String::from_utf8(output.stdout).unwrap(), folder).unwrap();
         built
     }
 

@@ -40,7 +40,7 @@ type NestedResult = Result<(ManifestSet, Releases), ManifestError>;
 
 /// A declaration together with the folder that it applies.
 struct FolderDeclaration<'d> {
-    declared: &'d ReleaseDeclaration,
+    declaration: &'d ReleaseDeclaration,
     folder: &'d AppliedFolder,
 }
 
@@ -155,7 +155,7 @@ impl Loader {
 
         sources.retain(|object| source_files.contains(&*object.place.file));
         if !sources.is_empty() {
-            self.releases.referred.extend(files_read);
+            self.releases.referred_paths.extend(files_read);
         }
         sources
     }
@@ -180,7 +180,7 @@ impl Loader {
     ) -> Result<ManifestSet, ManifestError> {
         for declaration in declarations {
             self.releases.declared.insert(declaration.summary(&set.objects));
-            self.releases.referred.extend(declaration.sources());
+            self.releases.referred_paths.extend(declaration.sources());
         }
 
         let mut used_paths: BTreeSet<PathBuf> = declarations
@@ -188,7 +188,7 @@ impl Loader {
             .filter(|declaration| matches!(declaration.installs, Ok(Installs::Chart(_))))
             .flat_map(ReleaseDeclaration::paths)
             .collect();
-        self.releases.used.extend(used_paths.iter().cloned());
+        self.releases.used_paths.extend(used_paths.iter().cloned());
         used_paths.retain(|path| path.under(self.options.root()).is_dir());
 
         let mut pending: Vec<&ReleaseDeclaration> = declarations
@@ -198,7 +198,7 @@ impl Loader {
         let mut installed =
             self.follow_folders(&mut pending, &set.objects, &mut used_paths).await?;
 
-        let earlier_releases = self.releases.count();
+        let earlier_releases = self.releases.chart_count();
         self.releases.install_declared(&pending, &set.objects, &mut installed, &self.options).await;
         self.follow_charts(earlier_releases, &mut installed).await?;
 
@@ -218,7 +218,8 @@ impl Loader {
             declarations.iter().map(|declaration| declaration.place.file.as_path()).collect();
         let is_read_again = |file: &Path| {
             let is_used = file.ancestors().any(|ancestor| used_paths.contains(ancestor));
-            is_used && (!declaring_files.contains(file) || self.releases.followed.contains(file))
+            is_used
+                && (!declaring_files.contains(file) || self.releases.followed_paths.contains(file))
         };
 
         set.objects.retain(|object| !is_read_again(&object.place.file));
@@ -227,7 +228,7 @@ impl Loader {
         // Remarks on the values files of releases go too.
         set.remarks.retain(|(place, _)| {
             let file = place.file.as_path();
-            declaring_files.contains(file) || !self.releases.used.contains(file)
+            declaring_files.contains(file) || !self.releases.used_paths.contains(file)
         });
     }
 
@@ -249,7 +250,7 @@ impl Loader {
         let mut installed = ManifestSet::default();
         while let Some(outermost) = take_outermost(pending) {
             let results = self.read_folders(outermost, used_paths).await?;
-            for (FolderDeclaration { declared: declaration, folder }, result) in results {
+            for (FolderDeclaration { declaration, folder }, result) in results {
                 if let Ok((set, nested)) = &result {
                     self.releases
                         .owned
@@ -270,7 +271,7 @@ impl Loader {
             // The outermost set may be a whole tree that includes the plain files of declared
             // folders at any depth. Those files have now been read through their declarations.
             if !self.is_selected {
-                let followed = &self.releases.followed;
+                let followed = &self.releases.followed_paths;
                 let root = self.options.root();
                 pending.retain(|declaration| !followed.contains(&*declaration.place.file));
                 used_paths
@@ -297,10 +298,10 @@ impl Loader {
     ) -> Result<Vec<(FolderDeclaration<'d>, NestedResult)>, ManifestError> {
         let mut entered = Vec::new();
         let mut reads = Vec::new();
-        for FolderDeclaration { declared: declaration, folder } in declarations {
+        for FolderDeclaration { declaration, folder } in declarations {
             let Some(guard) = self.enter_folder(declaration, folder)? else { continue };
             if guard.is_first_visit((&declaration.place, folder.identity())) {
-                entered.push(FolderDeclaration { declared: declaration, folder });
+                entered.push(FolderDeclaration { declaration, folder });
                 reads.push(self.nested(guard).read_folder(folder));
             } else {
                 used_paths.insert(folder.path.clone());
@@ -327,7 +328,7 @@ impl Loader {
 
         // A release may apply a folder that leads to this very release. If the release changes the
         // objects, they are read once more.
-        let followed = match self.guard.follow(self.options.root().real(&folder.path)) {
+        let followed = match self.guard.follow(self.options.root().canonicalize(&folder.path)) {
             Err(GuardError::Cycle) if folder.changes_objects() => {
                 self.guard.follow(folder.identity())
             }
@@ -469,9 +470,7 @@ fn take_outermost<'d>(
     }
     outermost
         .into_iter()
-        .map(|declaration| {
-            Some(FolderDeclaration { declared: declaration, folder: declaration.folder()? })
-        })
+        .map(|declaration| Some(FolderDeclaration { declaration, folder: declaration.folder()? }))
         .collect()
 }
 

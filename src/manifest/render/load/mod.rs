@@ -106,7 +106,7 @@ impl ManifestSet {
         let given_path = path.to_owned();
         if compose::is_compose_file(path, options.root()) {
             let trust = options.trust.clone();
-            return blocking(path, move || {
+            return run_blocking(path, move || {
                 Self::load_compose(
                     &compose::files_of(&given_path, trust.root()),
                     String::new(),
@@ -121,7 +121,7 @@ impl ManifestSet {
             Some(release) => loader.read_release(&release).await?,
             None => {
                 let root = options.root().clone();
-                let plan = blocking(path, move || plan(&given_path, &root)).await?;
+                let plan = run_blocking(path, move || plan(&given_path, &root)).await?;
                 loader.read(path, plan, None).await?
             }
         };
@@ -213,7 +213,7 @@ impl Loader {
         let declares_releases = !self.releases.declared.is_empty();
         let given_namespace = self.options.charts.namespace.as_deref();
         if !declares_releases && (self.releases.is_empty() || given_namespace.is_some()) {
-            set.settle_in(given_namespace, self.releases.is_kustomized);
+            set.finalize_with_namespace(given_namespace, self.releases.is_kustomized);
         } else {
             set.finalize();
         }
@@ -258,7 +258,7 @@ impl Loader {
         if let Some(folder) = folder {
             self.record_followed(&plan, folder);
         } else {
-            let followed = self.guard.follow(self.options.root().real(path));
+            let followed = self.guard.follow(self.options.root().canonicalize(path));
             self.guard = followed.map_err(|guard_error| guard_error.at(Place::of_file(path)))?;
         }
 
@@ -275,9 +275,9 @@ impl Loader {
         let declarations = self.declarations(&set.objects, &helmfiles).await;
         let mut installed = self.install(&declarations, &mut set).await?;
         for chart in &charts {
-            let is_declared = self.releases.used.contains(&files::normalize_path(chart));
+            let is_declared = self.releases.used_paths.contains(&files::normalize_path(chart));
             if !is_declared {
-                let earlier_releases = self.releases.count();
+                let earlier_releases = self.releases.chart_count();
                 installed.append(self.read_undeclared_chart(chart).await?);
                 self.follow_charts(earlier_releases, &mut installed).await?;
             }
@@ -294,8 +294,8 @@ impl Loader {
     /// Records the kustomizations, files and components that are read for a declared folder.
     fn record_followed(&mut self, plan: &RenderPlan, folder: &AppliedFolder) {
         let paths = plan.kustomizations.iter().chain(&plan.files);
-        self.releases.followed.extend(paths.map(|path| files::normalize_path(path)));
-        self.releases.followed.extend(folder.components());
+        self.releases.followed_paths.extend(paths.map(|path| files::normalize_path(path)));
+        self.releases.followed_paths.extend(folder.components());
     }
 
     /// Builds the kustomizations of a plan, and reads its plain files.
@@ -321,7 +321,8 @@ impl Loader {
         let given_path = path.to_owned();
         let root = self.options.root().clone();
         let plain =
-            blocking(path, move || read_files(&given_path, &plain_files, parsed, &root)).await?;
+            run_blocking(path, move || read_files(&given_path, &plain_files, parsed, &root))
+                .await?;
         if folder.is_none() && !kustomizations.is_empty() {
             self.remove_declared_kustomizations(&mut kustomizations, &plain.objects)?;
         }
@@ -349,9 +350,10 @@ impl Loader {
         let declarations = find_releases(objects, &[], &self.options);
         for folder in declarations.iter().filter_map(ReleaseDeclaration::folder) {
             let applied: Vec<PathBuf> =
-                folder.plan()?.kustomizations.iter().map(|path| root.real(path)).collect();
-            kustomizations
-                .retain(|path| !applied.contains(&root.real(path)) || !folder.differs_from_files());
+                folder.plan()?.kustomizations.iter().map(|path| root.canonicalize(path)).collect();
+            kustomizations.retain(|path| {
+                !applied.contains(&root.canonicalize(path)) || !folder.differs_from_files()
+            });
         }
         Ok(())
     }
@@ -445,8 +447,13 @@ impl Loader {
 
         // Record that the secrets of each missing file get made-up values (stand-ins).
         for secret in &missing_secrets {
-            remarks.push((secret.place.clone(), format!("{} {}", secret.name, ignore::LEFT_OUT)));
-            self.releases.referred.extend(ignore::gitignores(&secret.file, self.options.root()));
+            remarks.push((
+                secret.place.clone(),
+                format!("{} {}", secret.name, ignore::IGNORED_SECRETS_REMARK),
+            ));
+            self.releases
+                .referred_paths
+                .extend(ignore::gitignores(&secret.file, self.options.root()));
             let stand_in = format!("the file {}", secret.name);
             self.releases.stand_ins.insert(stand_in, secret.place.clone());
         }
@@ -456,7 +463,7 @@ impl Loader {
 
         let path = given_path.to_owned();
         let mut set =
-            blocking(given_path, move || build.objects(&path, &output, &rendered_in, charts))
+            run_blocking(given_path, move || build.objects(&path, &output, &rendered_in, charts))
                 .await?;
         check_redis_is_not_missing(&set, &missing_secrets)?;
         set.remarks.append(&mut remarks);
@@ -589,7 +596,7 @@ fn read_files(
 
 fn read_file(file: &Path, root: &BaseFolder) -> Result<ManifestSet, ManifestError> {
     let mut set = ManifestSet::default();
-    set.read_in(&files::read_text(file, root)?, &files::normalize_path(file))?;
+    set.add_file_text(&files::read_text(file, root)?, &files::normalize_path(file))?;
     Ok(set)
 }
 
@@ -618,7 +625,7 @@ fn remark_on_subfolders(set: &mut ManifestSet, given_path: &Path, in_subfolders:
 
 /// Runs blocking work on one of Tokio's threads for that. `path` is named in the error if the task
 /// is cancelled.
-pub(in crate::manifest) async fn blocking<T: Send + 'static>(
+pub(in crate::manifest) async fn run_blocking<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce() -> Result<T, ManifestError> + Send + 'static,
 ) -> Result<T, ManifestError> {

@@ -7,7 +7,7 @@
 use super::{
     AppliedFolder, ChartSource, GitOpsTool, Installs, Release, ReleaseDeclaration, Remote,
     repository,
-    values::{self, RENDER_IT, SetValue, ValuesSource},
+    values::{self, RENDER_YOURSELF_ADVICE, SetValue, ValuesSource},
     variables::Variables,
 };
 use crate::{
@@ -68,7 +68,8 @@ fn read_source(
     let mut merged = application.clone();
     let installs = merge_overrides(&mut merged, source_pointer, &overrides, trust).and_then(|()| {
         let source = merged.at(source_pointer).unwrap_or(source);
-        ApplicationSource { application: &merged, at: source_pointer, source, trust }.installs()
+        ApplicationSource { application: &merged, pointer: source_pointer, source, trust }
+            .installs()
     });
 
     let mut declaration = ReleaseDeclaration::new(
@@ -79,7 +80,7 @@ fn read_source(
         installs,
         trust,
     );
-    declaration.referred.extend(overrides);
+    declaration.referred_paths.extend(overrides);
     declaration
 }
 
@@ -116,7 +117,7 @@ fn merge_overrides(
 struct ApplicationSource<'a> {
     application: &'a Object,
     /// The pointer to `source` within the Application.
-    at: &'a str,
+    pointer: &'a str,
     source: &'a Value,
     trust: &'a Trust,
 }
@@ -127,7 +128,9 @@ impl ApplicationSource<'_> {
         for field in ["/plugin", "/helm/fileParameters"] {
             if has(self.source, field) {
                 let field = field.trim_start_matches('/');
-                return Err(format!("its field {field} is not applied here; {RENDER_IT}"));
+                return Err(format!(
+                    "its field {field} is not applied here; {RENDER_YOURSELF_ADVICE}"
+                ));
             }
         }
 
@@ -136,7 +139,7 @@ impl ApplicationSource<'_> {
         }
 
         repository::check_revision(text(self.source, "/targetRevision"))?;
-        let path = self.path_in_tree(text(self.source, "/path"))?;
+        let path = self.path_in_repository(text(self.source, "/path"))?;
         if self.is_rendered_by_helm(&path) {
             self.release(ChartSource::Local(path)).map(Installs::Chart)
         } else {
@@ -177,7 +180,7 @@ impl ApplicationSource<'_> {
     }
 
     /// Finds a path that is relative to the root of the repository.
-    fn path_in_tree(&self, name: &str) -> Result<PathBuf, String> {
+    fn path_in_repository(&self, name: &str) -> Result<PathBuf, String> {
         let path = repository::resolve_path(&self.application.place.file, name, self.trust.root())
             .ok_or_else(|| format!("{name} is not in this repository; test it where it is"))?;
         values::checked_path(path, self.trust)
@@ -186,7 +189,7 @@ impl ApplicationSource<'_> {
     /// Returns the release of a chart with the source's `helm` options.
     fn release(&self, chart: ChartSource) -> Result<Release, String> {
         let helm = &self.source["helm"];
-        let source_pointer = self.at;
+        let source_pointer = self.pointer;
 
         let mut values = Vec::new();
         for name in list(helm, "/valueFiles").iter().filter_map(Value::as_str) {
@@ -218,7 +221,9 @@ impl ApplicationSource<'_> {
     /// Resolves an entry of `valueFiles`. `None` if the file is missing and the source allows that.
     fn values_file(&self, name: &str, chart: &ChartSource) -> Result<Option<ValuesSource>, String> {
         if name.contains("://") || name.contains('*') {
-            return Err(format!("a values file is encrypted, remote or a pattern; {RENDER_IT}"));
+            return Err(format!(
+                "a values file is encrypted, remote or a pattern; {RENDER_YOURSELF_ADVICE}"
+            ));
         }
 
         // `$reference/path` is a file of another source.
@@ -226,9 +231,9 @@ impl ApplicationSource<'_> {
         let file = match (in_other_source, chart) {
             (Some((reference, path)), _) => {
                 self.check_reference(reference)?;
-                self.path_in_tree(path)
+                self.path_in_repository(path)
             }
-            (None, ChartSource::Local(_)) if name.starts_with('/') => self.path_in_tree(name),
+            (None, ChartSource::Local(_)) if name.starts_with('/') => self.path_in_repository(name),
             (None, ChartSource::Local(folder)) => {
                 values::checked_path(folder.join(name), self.trust)
             }
@@ -252,7 +257,7 @@ impl ApplicationSource<'_> {
 
         if has(self.source, "/path") && repository_name(self.source) != repository_name(referred) {
             return Err(format!(
-                "its chart and its values are in different repositories; {RENDER_IT}"
+                "its chart and its values are in different repositories; {RENDER_YOURSELF_ADVICE}"
             ));
         }
         repository::check_revision(text(referred, "/targetRevision"))
@@ -277,7 +282,7 @@ impl ApplicationSource<'_> {
 
     /// Translates the source's `kustomize` options into the fields of a kustomization.
     fn overlay(&self, folder: &Path) -> Result<KustomizeOverlay, String> {
-        let options_pointer = format!("{}/kustomize", self.at);
+        let options_pointer = format!("{}/kustomize", self.pointer);
         let mut overlay =
             KustomizeOverlay::from_fields(self.application, &options_pointer, &OVERLAY_FIELDS);
         if overlay.is_empty() {

@@ -10,7 +10,7 @@ use nix::sys::{
 use std::time::{Duration, Instant};
 
 /// The time for all advice about one release.
-const TIME: Duration = Duration::from_secs(8);
+const TIME_LIMIT: Duration = Duration::from_secs(8);
 
 /// Tracks the time of the steps of a search. No time is counted until [`Self::resume`] is called.
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ impl AdviceBudget {
     /// Ends the current step, and returns whether another would still end within the limit.
     pub(super) fn allows_step(&mut self) -> bool {
         self.end_step();
-        self.is_exhausted = self.spent + self.longest > TIME;
+        self.is_exhausted = self.spent + self.longest > TIME_LIMIT;
         !self.is_exhausted
     }
 }
@@ -79,8 +79,8 @@ mod tests {
     #[test]
     fn no_step_begins_that_would_end_too_late() {
         let allows = |spent| {
-            AdviceBudget { spent, longest: TIME / 3, ..AdviceBudget::default() }.allows_step()
+            AdviceBudget { spent, longest: TIME_LIMIT / 3, ..AdviceBudget::default() }.allows_step()
         };
-        assert_eq!([TIME / 2, TIME * 3 / 4].map(allows), [true, false]);
+        assert_eq!([TIME_LIMIT / 2, TIME_LIMIT * 3 / 4].map(allows), [true, false]);
     }
 }

@@ -52,7 +52,7 @@ pub(super) struct Chart {
     /// Whether `values.yaml` was dropped, so that Helm must not see it.
     is_without_defaults: bool,
     /// For an empty placeholder chart, the source of the dependency that has not been pulled.
-    pending: Option<ChartSource>,
+    unpulled_dependencies: Option<ChartSource>,
 }
 
 /// Loading.
@@ -88,7 +88,7 @@ impl Chart {
                 (archive, PathBuf::from(&remote.name))
             }
         };
-        let guard = parent_guard.follow(root.real(&path)).map_err(|refused| {
+        let guard = parent_guard.follow(root.canonicalize(&path)).map_err(|refused| {
             guard_error(&display_path.join("Chart.yaml"), refused).to_string()
         })?;
 
@@ -158,7 +158,7 @@ impl Chart {
         let metadata = json!({"apiVersion": "v2", "name": name, "version": "0.0.0"}).to_string();
         let files = ChartFiles::from([("Chart.yaml".into(), metadata.into_bytes())]);
         let empty = Self::from_files(files, display_path, guard)?;
-        Ok(Self { pending: Some(source), ..empty })
+        Ok(Self { unpulled_dependencies: Some(source), ..empty })
     }
 
     /// Makes a chart from its files. The folders and archives in `charts/` become its subcharts.
@@ -205,7 +205,7 @@ impl Chart {
             files,
             path: None,
             is_without_defaults: false,
-            pending: None,
+            unpulled_dependencies: None,
         })
     }
 
@@ -215,7 +215,7 @@ impl Chart {
         user_values: &Value,
         options: &LoadOptions,
     ) -> Result<(), String> {
-        if !self.pending().is_empty() {
+        if !self.unpulled_dependencies().is_empty() {
             let values = self.with_defaults(user_values);
             let root_prefix = String::new();
             self.pull_enabled(vec![root_prefix], &values, &Guard::default(), options).await?;
@@ -239,7 +239,7 @@ impl Chart {
                 if enabled.is_empty() {
                     continue;
                 }
-                match subchart.pending.clone() {
+                match subchart.unpulled_dependencies.clone() {
                     Some(source) => *subchart = Self::load_boxed(&source, guard, options).await?,
                     None => subchart.pull_enabled(enabled, values, guard, options).await?,
                 }
@@ -269,9 +269,10 @@ impl Chart {
     }
 
     /// Returns the names of the dependencies that have not been pulled.
-    pub(super) fn pending(&self) -> Vec<&str> {
-        let mut names: Vec<&str> = self.subcharts.iter().flat_map(Self::pending).collect();
-        if self.pending.is_some() {
+    pub(super) fn unpulled_dependencies(&self) -> Vec<&str> {
+        let mut names: Vec<&str> =
+            self.subcharts.iter().flat_map(Self::unpulled_dependencies).collect();
+        if self.unpulled_dependencies.is_some() {
             names.push(self.name());
         }
         names
@@ -451,7 +452,7 @@ impl Chart {
 impl Chart {
     /// Returns the path to pass to Helm. If the chart must differ from its folder or archive, that
     /// is a copy in `scratch`.
-    pub(super) fn lay_out(
+    pub(super) fn prepare_for_helm(
         &self,
         scratch: &Path,
         revision: ReleaseRevision<'_>,
@@ -474,7 +475,7 @@ impl Chart {
 
     /// Whether Helm can use the chart as it is on disk.
     fn is_as_stored(&self, revision: ReleaseRevision<'_>) -> bool {
-        if self.is_without_defaults || self.pending.is_some() {
+        if self.is_without_defaults || self.unpulled_dependencies.is_some() {
             return false;
         }
         if self.files.iter().any(|(name, content)| rewritten(name, content, revision).is_some()) {
@@ -538,7 +539,7 @@ impl Chart {
     /// Returns the name for this subchart in the `charts/` of a copy. A folder within its parent
     /// keeps its name, because `.helmignore` may list it.
     fn folder_name_in_copy(&self, index: usize) -> PathBuf {
-        let is_within_parent = self.path.is_none() && self.pending.is_none();
+        let is_within_parent = self.path.is_none() && self.unpulled_dependencies.is_none();
         match self.display_path.file_name() {
             Some(name) if is_within_parent && !has_archive_name(&self.display_path) => name.into(),
             _ => format!("dependency-{index}").into(),
@@ -552,7 +553,7 @@ pub(super) fn folders(chart: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     let mut visited = Vec::new();
     let mut to_visit = vec![files::normalize_path(chart)];
     while let Some(folder) = to_visit.pop() {
-        if guard.is_first_visit(root.real(&folder))
+        if guard.is_first_visit(root.canonicalize(&folder))
             && let Ok(metadata) = values::read(&folder.join("Chart.yaml"), root)
         {
             to_visit.extend(local_dependencies(&folder, &metadata.json));
@@ -673,7 +674,7 @@ fn read_folder(chart: &Path, guard: &Guard, root: &BaseFolder) -> io::Result<Cha
                 || name == Path::new("Chart.lock");
 
             if on_disk.is_dir() && is_in_needed_folder {
-                let followed = guard.follow(root.real(&path));
+                let followed = guard.follow(root.canonicalize(&path));
                 to_visit.push((name, followed.map_err(|error| guard_error(&path, error))?));
             } else if on_disk.is_file() && is_needed {
                 spend_file_size(&guard, &path, on_disk.metadata()?.len())?;

@@ -8,7 +8,7 @@
 use super::{
     AppliedFolder, ChartSource, OwningRelease, Release, SOURCE_IGNORE, argo, flux, helmfile,
     repository,
-    values::{RENDER_IT, ValuesSource},
+    values::{RENDER_YOURSELF_ADVICE, ValuesSource},
 };
 use crate::{
     base::{
@@ -36,7 +36,7 @@ const POLICIES: [&str; 5] =
     ["NetworkPolicy", "LimitRange", "ResourceQuota", "PodDisruptionBudget", "StorageClass"];
 
 /// Fields of Flux that only say when it applies objects, and what it does if that fails.
-const SCHEDULING: [&str; 11] = [
+const SCHEDULING_FIELDS: [&str; 11] = [
     "interval",
     "retryInterval",
     "timeout",
@@ -72,11 +72,11 @@ pub(in crate::manifest) struct ReleaseDeclaration {
     pub(super) owner: OwningRelease,
     /// The folders of the repository that it names.
     pub(super) folders: Vec<PathBuf>,
-    /// The declaration as JSON, without the [`SCHEDULING`] fields.
-    written: String,
+    /// The declaration as JSON, without the [`SCHEDULING_FIELDS`] fields.
+    spec_json: String,
     /// The files of the objects that it refers to. If `installs` is an error, also its values
     /// files.
-    pub(super) referred: Vec<PathBuf>,
+    pub(super) referred_paths: Vec<PathBuf>,
     /// The chart or folder that it installs, or the reason why that cannot be worked out.
     pub(in crate::manifest) installs: Result<Installs, String>,
     pub(super) root: BaseFolder,
@@ -98,7 +98,7 @@ pub(crate) struct ReleaseSummary {
     pub(crate) owner: OwningRelease,
     pub(crate) file: Arc<PathBuf>,
     /// The declaration as JSON.
-    pub(crate) written: String,
+    pub(crate) spec_json: String,
     /// A hash of all its inputs, except for the content of `folders` and `files`.
     pub(crate) fingerprint: String,
     /// The folders of its charts or manifests.
@@ -156,7 +156,7 @@ fn declared_by(
         }
         ("argoproj.io", "Application") => argo::read(object, &options.trust),
         ("argoproj.io", kind @ "ApplicationSet") | ("helm.cattle.io", kind @ "HelmChart") => {
-            let installs = Err(format!("this kind is not rendered here; {RENDER_IT}"));
+            let installs = Err(format!("this kind is not rendered here; {RENDER_YOURSELF_ADVICE}"));
             vec![ReleaseDeclaration::new(
                 kind,
                 object.name(),
@@ -182,7 +182,7 @@ impl ReleaseDeclaration {
     ) -> Self {
         let mut spec = object.at(declaration_pointer).cloned().unwrap_or_default();
         if let Some(fields) = spec.as_object_mut() {
-            fields.retain(|field, _| !SCHEDULING.contains(&field.as_str()));
+            fields.retain(|field, _| !SCHEDULING_FIELDS.contains(&field.as_str()));
         }
         spec.sort_all_objects();
 
@@ -218,8 +218,8 @@ impl ReleaseDeclaration {
             suggests_redis,
             owner,
             folders,
-            written: spec.to_string(),
-            referred,
+            spec_json: spec.to_string(),
+            referred_paths: referred,
             installs,
             root: trust.root().clone(),
         }
@@ -259,12 +259,12 @@ impl ReleaseDeclaration {
                 }
             }
         }
-        sources.iter().chain(&self.referred).map(|path| files::normalize_path(path)).collect()
+        sources.iter().chain(&self.referred_paths).map(|path| files::normalize_path(path)).collect()
     }
 
     /// Returns the files of the objects that the release refers to, and the files among its paths.
     pub(in crate::manifest) fn referred_files(&self) -> impl Iterator<Item = PathBuf> {
-        self.referred.iter().cloned().chain(self.paths()).filter(|path| self.is_file(path))
+        self.referred_paths.iter().cloned().chain(self.paths()).filter(|path| self.is_file(path))
     }
 
     /// Summarizes the release. `set` has the objects beside its declaration.
@@ -279,14 +279,16 @@ impl ReleaseDeclaration {
                 folders.push(path);
             }
         }
-        files.extend(self.referred.iter().filter(|path| path.ends_with(SOURCE_IGNORE)).cloned());
+        files.extend(
+            self.referred_paths.iter().filter(|path| path.ends_with(SOURCE_IGNORE)).cloned(),
+        );
 
         ReleaseSummary {
             name: self.name.clone(),
             subject: self.subject(),
             owner: self.owner.clone(),
             file: self.place.file.clone(),
-            written: self.written.clone(),
+            spec_json: self.spec_json.clone(),
             fingerprint: self.fingerprint(set),
             folders,
             files,
@@ -308,7 +310,7 @@ impl ReleaseDeclaration {
             Ok(Installs::Manifests(_)) => self.paths(),
             // A pattern may name a folder of applications, which are deployments of their own.
             Err(_) => self
-                .referred
+                .referred_paths
                 .iter()
                 .filter(|path| **path != *self.place.file)
                 .filter(|path| self.suggests_redis || self.is_file(path))
@@ -320,7 +322,7 @@ impl ReleaseDeclaration {
     /// Returns a hash of the declaration, its values, and the objects of its set that act on the
     /// installed objects.
     pub(in crate::manifest) fn fingerprint(&self, set: &[Object]) -> String {
-        let mut text = self.written.clone();
+        let mut text = self.spec_json.clone();
         match &self.installs {
             Ok(Installs::Chart(release)) => text.push_str(&release_text(release, &self.root)),
             Ok(Installs::Manifests(folder)) => text.push_str(&folder.identity()),
@@ -401,7 +403,9 @@ fn named_folders(
         .filter_map(|field| {
             repository::resolve_path(&object.place.file, object.str_at(field)?, root)
         })
-        .filter(|path| trust.is_inside(path) && !argo::means_another_root(spec, path, root))
+        .filter(|path| {
+            trust.is_inside_repository(path) && !argo::means_another_root(spec, path, root)
+        })
         .collect()
 }
 
@@ -426,7 +430,7 @@ fn guess_values_files(from: &Path, declaration: &Value, trust: &Trust) -> Vec<Pa
         .filter_map(values_path_in)
         .filter(|name| !name.trim_matches(['.', '/']).is_empty())
         .filter_map(|name| repository::resolve_path(from, name, trust.root()))
-        .filter(|path| trust.is_inside(path))
+        .filter(|path| trust.is_inside_repository(path))
         .collect()
 }
 

@@ -48,7 +48,7 @@ pub(crate) struct ValueEntry {
 struct ValuesTarget {
     document: Object,
     /// The JSON pointer to the values in the document. Empty if the document holds only values.
-    values_at: String,
+    values_pointer: String,
 }
 
 impl Releases {
@@ -98,7 +98,7 @@ impl InstalledRelease {
         }
 
         let set_documents: Vec<Object> =
-            self.prepared.set.iter().map(SetValue::to_document).collect();
+            self.prepared.set_values.iter().map(SetValue::to_document).collect();
         for document in self.prepared.values.iter().chain(&set_documents) {
             for (value_pointer, entry) in entries_in(document) {
                 entries.insert(value_pointer, ValueEntry { is_set_by_user: true, ..entry });
@@ -203,7 +203,7 @@ impl EffectiveValues<'_> {
     fn overriding_parameter(&self, value_pointer: &str) -> Option<&SetValue> {
         self.installed
             .prepared
-            .set
+            .set_values
             .iter()
             .rfind(|set| set.to_document().at(value_pointer).is_some())
     }
@@ -255,7 +255,10 @@ impl EffectiveValues<'_> {
     /// own chart.
     fn target(&self, changes: &[ValueChange]) -> Option<ValuesTarget> {
         if let Some(document) = self.user_document_for(changes) {
-            return Some(ValuesTarget { document: document.clone(), values_at: String::new() });
+            return Some(ValuesTarget {
+                document: document.clone(),
+                values_pointer: String::new(),
+            });
         }
 
         if let Some(place) = &self.installed.place
@@ -269,7 +272,7 @@ impl EffectiveValues<'_> {
         if is_of_subchart || !self.is_editable(&defaults.place) {
             return None;
         }
-        Some(ValuesTarget { document: defaults, values_at: String::new() })
+        Some(ValuesTarget { document: defaults, values_pointer: String::new() })
     }
 
     /// Returns the user's last editable document that sets one of the changed values, or else the
@@ -332,7 +335,7 @@ fn parameter_edit(parameter: &SetValue, value: &Value) -> Option<Edit> {
 /// A key that is written in a YAML document.
 #[derive(Clone, Copy)]
 struct WrittenKey<'d> {
-    at: &'d str,
+    pointer: &'d str,
     place: &'d Place,
 }
 
@@ -359,7 +362,7 @@ impl ValuesTarget {
         for document in documents {
             if let Some(values_pointer) = inline_values_pointer(&document, place) {
                 let document = Object { place: place.clone(), ..document };
-                return Some(Self { document, values_at: values_pointer });
+                return Some(Self { document, values_pointer });
             }
         }
         None
@@ -368,10 +371,10 @@ impl ValuesTarget {
     /// Names the target for the user, such as `spec.values in release.yaml`.
     fn describe(&self) -> String {
         let file = self.document.place.file.display();
-        if self.values_at.is_empty() {
+        if self.values_pointer.is_empty() {
             format!("the values in {file}")
         } else {
-            let field = pointer::dotted(&self.document.json, &self.values_at);
+            let field = pointer::dotted(&self.document.json, &self.values_pointer);
             format!("{field} in {file}")
         }
     }
@@ -379,7 +382,7 @@ impl ValuesTarget {
     /// Returns the edits that merge the changes into the document. Each change goes beside the
     /// deepest written key on its path, because patches spread a document over several files.
     fn merge_edits(&self, changes: &[ValueChange]) -> Vec<Edit> {
-        let top_keys = self.written_keys().filter(|key| is_top_level(key.at));
+        let top_keys = self.written_keys().filter(|key| is_top_level(key.pointer));
         let Some(first_key) = top_keys.min_by_key(|key| key.place.line) else {
             let line = Edit::format_yaml(&overlay(changes));
             return vec![Edit::Append { place: self.document.place.clone(), line }];
@@ -387,13 +390,13 @@ impl ValuesTarget {
 
         let mut values_by_anchor = BTreeMap::<MergeAnchor<'_>, Value>::new();
         for (value_pointer, value) in changes {
-            let value_pointer = format!("{}{value_pointer}", self.values_at);
+            let value_pointer = format!("{}{value_pointer}", self.values_pointer);
             let written = self.deepest_anchor_key(&value_pointer).unwrap_or(first_key);
-            let (map_pointer, key) = written.at.rsplit_once('/').unwrap_or_default();
+            let (map_pointer, key) = written.pointer.rsplit_once('/').unwrap_or_default();
             let anchor = MergeAnchor {
                 map_pointer_length: map_pointer.len(),
                 contains_changes: format!("{value_pointer}/")
-                    .starts_with(&format!("{}/", written.at)),
+                    .starts_with(&format!("{}/", written.pointer)),
                 place: written.place,
                 key,
             };
@@ -414,7 +417,7 @@ impl ValuesTarget {
         self.document
             .places
             .iter()
-            .map(|(value_pointer, place)| WrittenKey { at: value_pointer, place })
+            .map(|(value_pointer, place)| WrittenKey { pointer: value_pointer, place })
     }
 
     /// Walks up from a JSON pointer to the first written key that can be a [`MergeAnchor`].
@@ -434,7 +437,7 @@ impl ValuesTarget {
     /// map.
     fn key_at_or_beside(&self, value_pointer: &str) -> Option<WrittenKey<'_>> {
         if let Some((value_pointer, place)) = self.document.places.get_key_value(value_pointer) {
-            return Some(WrittenKey { at: value_pointer, place });
+            return Some(WrittenKey { pointer: value_pointer, place });
         }
         if is_top_level(value_pointer) {
             return None;
@@ -443,16 +446,17 @@ impl ValuesTarget {
         // A map in a list can only be found through one of its keys.
         let map_pointer = pointer::parent(value_pointer)?;
         let map_exists = self.document.at(map_pointer).is_some();
-        self.written_keys().find(|key| map_exists && pointer::parent(key.at) == Some(map_pointer))
+        self.written_keys()
+            .find(|key| map_exists && pointer::parent(key.pointer) == Some(map_pointer))
     }
 
     /// Whether a key is at the top level, or is in a map and has a known column.
     fn can_be_anchor(&self, key: WrittenKey<'_>) -> bool {
-        if is_top_level(key.at) {
+        if is_top_level(key.pointer) {
             return true;
         }
-        let parent =
-            pointer::parent(key.at).and_then(|parent_pointer| self.document.at(parent_pointer));
+        let parent = pointer::parent(key.pointer)
+            .and_then(|parent_pointer| self.document.at(parent_pointer));
         key.place.column > 0 && parent.is_some_and(Value::is_object)
     }
 }

@@ -8,13 +8,13 @@
 use super::{
     AppliedFolder, ChartSource, GitOpsTool, Installs, Release, ReleaseDeclaration, Remote,
     repository, source_ignore,
-    values::{self, RENDER_IT, SetValue, ValuesSource},
+    values::{self, RENDER_YOURSELF_ADVICE, SetValue, ValuesSource},
     variables::Variables,
 };
 use crate::{
     base::{
         products::mentions_redis,
-        redact::names::{SecretKind, holds},
+        redact::names::{SecretKind, names_secret_of_kind},
         trust::Trust,
     },
     manifest::{
@@ -37,11 +37,11 @@ pub(super) fn read(
     set: &[Object],
     options: &LoadOptions,
 ) -> ReleaseDeclaration {
-    let mut reader = HelmReleaseReader { helm_release, set, referred: Vec::new(), options };
+    let mut reader = HelmReleaseReader { helm_release, set, referred_files: Vec::new(), options };
     let installs = reader.release().map(Installs::Chart);
 
     let mut declaration = declare(helm_release, installs, &options.trust);
-    declaration.referred.append(&mut reader.referred);
+    declaration.referred_paths.append(&mut reader.referred_files);
     declaration
 }
 
@@ -56,7 +56,8 @@ pub(super) fn read_kustomization(
         return None;
     }
 
-    let mut reader = FluxKustomizationReader { kustomization, sets, referred: Vec::new(), options };
+    let mut reader =
+        FluxKustomizationReader { kustomization, sets, referred_files: Vec::new(), options };
     let path = reader.path_in_tree();
     let installs = path.clone().and_then(|path| reader.folder(path)).map(Installs::Manifests);
     let mut declaration = declare(kustomization, installs, &options.trust);
@@ -64,11 +65,11 @@ pub(super) fn read_kustomization(
     declaration.folders.clear();
     if let Ok(path) = path {
         if files::kustomization_in(&path, options.root()).is_none() {
-            declaration.referred.extend(source_ignore::files_above(&path, options.root()));
+            declaration.referred_paths.extend(source_ignore::files_above(&path, options.root()));
         }
         declaration.folders.push(path);
     }
-    declaration.referred.append(&mut reader.referred);
+    declaration.referred_paths.append(&mut reader.referred_files);
 
     let spec = &kustomization.json["spec"];
     declaration.suggests_redis |=
@@ -103,7 +104,7 @@ struct FluxKustomizationReader<'o> {
     kustomization: &'o Object,
     sets: &'o [&'o [Object]],
     /// The files of the referred objects that were found so far.
-    referred: Vec<PathBuf>,
+    referred_files: Vec<PathBuf>,
     options: &'o LoadOptions,
 }
 
@@ -114,7 +115,7 @@ impl FluxKustomizationReader<'_> {
         let trust = &self.options.trust;
         if kustomization.str_at("/spec/sourceRef/kind") == Some("ExternalArtifact") {
             return Err(format!(
-                "its source is an ExternalArtifact, which is not assembled here; {RENDER_IT}"
+                "its source is an ExternalArtifact, which is not assembled here; {RENDER_YOURSELF_ADVICE}"
             ));
         }
 
@@ -188,7 +189,7 @@ impl FluxKustomizationReader<'_> {
         if let Some(object) = &object {
             let places = object.places.values().chain([&object.place]);
             let files: BTreeSet<PathBuf> = places.map(|place| place.file.to_path_buf()).collect();
-            self.referred.extend(files);
+            self.referred_files.extend(files);
         }
         Ok(object)
     }
@@ -207,7 +208,7 @@ struct HelmReleaseReader<'o> {
     helm_release: &'o Object,
     set: &'o [Object],
     /// The files of the referred objects that were found so far.
-    referred: Vec<PathBuf>,
+    referred_files: Vec<PathBuf>,
     options: &'o LoadOptions,
 }
 
@@ -254,7 +255,7 @@ impl HelmReleaseReader<'_> {
     fn find(&mut self, reference: &Value) -> Result<Option<Object>, String> {
         let object = find_referred(reference, self.helm_release, &[self.set], self.options)?;
         if let Some(object) = &object {
-            self.referred.push(object.place.file.to_path_buf());
+            self.referred_files.push(object.place.file.to_path_buf());
         }
         Ok(object)
     }
@@ -304,7 +305,7 @@ impl HelmReleaseReader<'_> {
             }
             _ => Err(format!(
                 "its chart has no HelmRepository, OCIRepository or GitRepository as its source; \
-                 {RENDER_IT}"
+                 {RENDER_YOURSELF_ADVICE}"
             )),
         }
     }
@@ -423,7 +424,7 @@ fn escape_for_set(value: &str) -> String {
 /// Whether the last key of a path such as `auth.password` names a password.
 fn is_password_path(target_path: &str) -> bool {
     let last_key = target_path.rsplit('.').next().unwrap_or_default();
-    holds(last_key, &[SecretKind::Password])
+    names_secret_of_kind(last_key, &[SecretKind::Password])
 }
 
 fn missing_message(reference: &Value) -> String {

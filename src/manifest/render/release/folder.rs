@@ -198,7 +198,7 @@ impl AppliedFolder {
     pub(in crate::manifest) fn files(&self) -> BTreeSet<PathBuf> {
         let root = self.trust.root();
         let plan = self.plan().unwrap_or_default();
-        let components = self.components().filter(|path| self.trust.is_inside(path));
+        let components = self.components().filter(|path| self.trust.is_inside_repository(path));
 
         let mut paths = BTreeSet::new();
         for folder in plan.kustomizations.into_iter().chain(components) {
@@ -231,7 +231,8 @@ impl AppliedFolder {
 
     fn components_may_lead_to_redis(&self) -> bool {
         self.components().any(|component| {
-            !self.trust.is_inside(&component) || may_lead_to_redis(&component, self.trust.root())
+            !self.trust.is_inside_repository(&component)
+                || may_lead_to_redis(&component, self.trust.root())
         })
     }
 

@@ -17,7 +17,7 @@ pub(crate) struct GivenSecrets(Arc<OnceLock<Redactor>>);
 
 impl GivenSecrets {
     /// Records which values from the command line a chart uses as secrets.
-    pub(super) fn learn(&self, set_values: &[SetValue], rendered: &[Object]) {
+    pub(super) fn record_secrets(&self, set_values: &[SetValue], rendered: &[Object]) {
         if !set_values.iter().any(SetValue::is_from_command_line) {
             return;
         }
@@ -79,11 +79,11 @@ impl SetValue {
     pub(super) fn register_secrets(&self, redactor: &Redactor) {
         let (key, _) = self.key_and_value();
         let field = key.rsplit('.').next().unwrap_or_default();
-        let is_credential = names::holds(field, names::CREDENTIALS);
+        let is_credential = names::names_secret_of_kind(field, names::CREDENTIALS);
         // Tags and digests look random too.
         let is_about_image = key.to_lowercase().contains("image");
         let may_be_secret =
-            self.is_from_command_line() && !names::describes(field) && !is_about_image;
+            self.is_from_command_line() && !names::has_descriptive_suffix(field) && !is_about_image;
 
         for item in self.items() {
             if is_credential || (may_be_secret && looks_random(&item)) {
@@ -113,13 +113,13 @@ impl SetValue {
 fn key_suggests_secret(key: &str) -> bool {
     let mut path_may_hold_secret = false;
     for field in key.split('.') {
-        path_may_hold_secret = names::may_hold(field, path_may_hold_secret);
+        path_may_hold_secret = names::may_hold_secret(field, path_may_hold_secret);
     }
     // A key such as `env[0].value` may hold anything: the variable's name is in another pair.
     let is_variable_value = key.ends_with("].value");
 
     path_may_hold_secret
-        || key.rsplit('.').next().is_some_and(names::resembles)
+        || key.rsplit('.').next().is_some_and(names::resembles_secret_name)
         || is_variable_value
 }
 

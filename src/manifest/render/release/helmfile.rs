@@ -30,7 +30,7 @@ use std::{
 
 const REMEDY: &str = "run `helmfile template` and test the output";
 /// Fields of a release that change its objects and that only helmfile can evaluate.
-const UNSUPPORTED: [&str; 12] = [
+const UNSUPPORTED_FIELDS: [&str; 12] = [
     "postRenderer",
     "dependencies",
     "forceNamespace",
@@ -123,7 +123,7 @@ fn read_release(
     repositories: &[&Value],
     trust: &Trust,
 ) -> Result<Release, String> {
-    for field in UNSUPPORTED {
+    for field in UNSUPPORTED_FIELDS {
         let is_set = has(entry, &format!("/{field}"))
             || has(&document.json, &format!("/helmDefaults/{field}"));
         if is_set {

@@ -33,7 +33,7 @@ use tokio::sync::Mutex;
 const MAX_CONCURRENT_RELEASES: usize = 8;
 
 /// The beginning of the error for a release whose Redis would replace that of another release.
-const CLASH: &str = "another release has the same";
+const CLASH_MESSAGE_START: &str = "another release has the same";
 
 /// The results of rendering the releases of one manifest set.
 #[derive(Debug, Default)]
@@ -55,13 +55,13 @@ pub(crate) struct Releases {
     /// not change when folders move.
     pub(crate) stand_ins: BTreeMap<String, Place>,
     /// The charts and values files in the checkout that declared releases use.
-    pub(crate) used: BTreeSet<PathBuf>,
+    pub(crate) used_paths: BTreeSet<PathBuf>,
     /// The kustomizations, charts and files that were read for the folders of declared releases.
-    pub(in crate::manifest) followed: BTreeSet<PathBuf>,
+    pub(in crate::manifest) followed_paths: BTreeSet<PathBuf>,
     /// The other files that declarations refer to.
-    pub(in crate::manifest) referred: BTreeSet<PathBuf>,
+    pub(in crate::manifest) referred_paths: BTreeSet<PathBuf>,
     /// The folders that could not be read, each with the kind and name of its release.
-    pub(in crate::manifest) unread: Vec<(AppliedFolder, String)>,
+    pub(in crate::manifest) unread_folders: Vec<(AppliedFolder, String)>,
     /// The declared folders that were not read because they name no Redis.
     pub(in crate::manifest) skipped: Vec<AppliedFolder>,
     /// The Flux variables that could not be substituted.
@@ -102,7 +102,7 @@ impl InstalledRelease {
             ));
         }
 
-        options.charts.secrets.learn(&prepared.set, &set.objects);
+        options.charts.secrets.record_secrets(&prepared.set_values, &set.objects);
         let objects = set.objects.clone();
         Ok((Self { prepared, objects, place, searches: Mutex::default() }, set))
     }
@@ -163,8 +163,11 @@ impl InstalledRelease {
     /// `--set-string`.
     fn value_texts(&self) -> Vec<(String, bool)> {
         let documents = self.prepared.values.iter().map(|object| (object.json.to_string(), false));
-        let set_values =
-            self.prepared.set.iter().map(|set_value| (set_value.text.clone(), set_value.is_string));
+        let set_values = self
+            .prepared
+            .set_values
+            .iter()
+            .map(|set_value| (set_value.text.clone(), set_value.is_string));
         documents.chain(set_values).collect()
     }
 
@@ -175,7 +178,9 @@ impl InstalledRelease {
             places.extend(document.places.values());
             places.push(&document.place);
         }
-        places.extend(self.prepared.set.iter().filter_map(|set_value| set_value.place.as_ref()));
+        places.extend(
+            self.prepared.set_values.iter().filter_map(|set_value| set_value.place.as_ref()),
+        );
         places.extend(self.place.as_ref());
         places
     }
@@ -232,7 +237,7 @@ impl Releases {
             ));
         }
 
-        let switched_off = prepared.chart.pending().join(", ");
+        let switched_off = prepared.chart.unpulled_dependencies().join(", ");
         if !switched_off.is_empty() {
             remarks.push(format!(
                 "an empty chart is the stand-in for each dependency that is switched off: \
@@ -241,8 +246,8 @@ impl Releases {
         }
 
         for file in &prepared.ignored_files {
-            remarks.push(format!("{} {}", file.display(), ignore::LEFT_OUT));
-            self.referred.extend(ignore::gitignores(file, prepared.trust.root()));
+            remarks.push(format!("{} {}", file.display(), ignore::IGNORED_SECRETS_REMARK));
+            self.referred_paths.extend(ignore::gitignores(file, prepared.trust.root()));
             let name = file.file_name().unwrap_or_default().display();
             self.stand_ins.insert(format!("the file {name} of the chart {chart}"), place.clone());
         }
@@ -286,10 +291,10 @@ impl Releases {
         self.declared.append(&mut other.declared);
         self.owned.append(&mut other.owned);
         self.stand_ins.append(&mut other.stand_ins);
-        self.used.append(&mut other.used);
-        self.followed.append(&mut other.followed);
-        self.unread.append(&mut other.unread);
-        self.referred.append(&mut other.referred);
+        self.used_paths.append(&mut other.used_paths);
+        self.followed_paths.append(&mut other.followed_paths);
+        self.unread_folders.append(&mut other.unread_folders);
+        self.referred_paths.append(&mut other.referred_paths);
         self.skipped.append(&mut other.skipped);
         self.unresolved.append(&mut other.unresolved);
         self.secrets.append(&mut other.secrets);
@@ -310,7 +315,7 @@ impl Releases {
     }
 
     /// Returns how many charts were rendered.
-    pub(in crate::manifest) fn count(&self) -> usize {
+    pub(in crate::manifest) fn chart_count(&self) -> usize {
         self.installed.len()
     }
 
@@ -336,7 +341,7 @@ impl Releases {
         redactor.objects(&self.secrets);
         for InstalledRelease { prepared, .. } in &self.installed {
             redactor.objects(&prepared.all_values());
-            for set_value in &prepared.set {
+            for set_value in &prepared.set_values {
                 set_value.register_secrets(redactor);
             }
         }
@@ -381,7 +386,10 @@ impl Releases {
                 Ok((installed, set)) => {
                     self.add_declared(declaration, installed, set, sibling_objects, target);
                 }
-                Err(reason) if !reason.contains(CLASH) && runs_no_redis(declaration, options) => {
+                Err(reason)
+                    if !reason.contains(CLASH_MESSAGE_START)
+                        && runs_no_redis(declaration, options) =>
+                {
                     self.leave_out_without_redis(declaration, sibling_objects, &reason, target);
                 }
                 Err(reason) => self.leave_out(declaration, sibling_objects, &reason, target),
@@ -427,7 +435,7 @@ impl Releases {
         } else {
             "; correct the folder or what this declaration changes in it"
         };
-        self.unread.push((folder.clone(), declaration.subject()));
+        self.unread_folders.push((folder.clone(), declaration.subject()));
         self.leave_out(declaration, sibling_objects, &format!("{reason}{remedy}"), set);
     }
 
@@ -443,7 +451,7 @@ impl Releases {
         let folder_files = declaration.folder().into_iter().flat_map(AppliedFolder::files);
         let mut paths = declaration.paths().into_iter().chain(folder_files);
         let may_have_redis = declaration.suggests_redis
-            || reason.contains(CLASH)
+            || reason.contains(CLASH_MESSAGE_START)
             || paths.any(|path| has_redis_below(&path, &declaration.root));
 
         if may_have_redis {
@@ -469,7 +477,7 @@ impl Releases {
 
     /// Whether a release is untested because its Redis would replace that of another release.
     pub(crate) fn has_clash(&self) -> bool {
-        self.untested.iter().any(|untested| untested.reason.contains(CLASH))
+        self.untested.iter().any(|untested| untested.reason.contains(CLASH_MESSAGE_START))
     }
 
     /// Returns the objects of a release, unless its Redis would replace an earlier one. That
@@ -482,7 +490,7 @@ impl Releases {
             let workload = redis.server.id.workload;
             if earlier.get(&workload).is_some() && adds_or_changes_objects(&set, earlier) {
                 return Err(format!(
-                    "{CLASH} {} {}; test this file or its folder by itself",
+                    "{CLASH_MESSAGE_START} {} {}; test this file or its folder by itself",
                     workload.kind, workload.name
                 ));
             }

@@ -4,7 +4,7 @@
 
 use super::{
     ChartSource, Installs, Release, ReleaseDeclaration, Remote,
-    values::{self, RENDER_IT, ValuesSource},
+    values::{self, RENDER_YOURSELF_ADVICE, ValuesSource},
 };
 use crate::{
     base::trust::Trust,
@@ -110,7 +110,7 @@ fn values_file(
 ) -> Result<Option<ValuesSource>, String> {
     let Some(name) = field.as_str() else { return Ok(None) };
     if name.contains("://") {
-        return Err(format!("a values file is remote; {RENDER_IT}"));
+        return Err(format!("a values file is remote; {RENDER_YOURSELF_ADVICE}"));
     }
     Ok(Some(ValuesSource::File(path_in(folder, name, trust)?)))
 }

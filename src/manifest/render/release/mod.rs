@@ -61,7 +61,7 @@ pub(crate) use render::SECOND_DOCUMENT;
 pub(in crate::manifest) use repository::files_with_variables;
 use serde_json::{Value, json};
 pub(in crate::manifest) use source_ignore::SOURCE_IGNORE;
-pub(super) use stand_ins::MARKER;
+pub(super) use stand_ins::STAND_IN_PREFIX;
 use std::path::{Path, PathBuf};
 pub(crate) use values::{ProvenValues, ValueChange, ValueSearches};
 use values::{SetValue, ValuesSource};

@@ -63,7 +63,7 @@ async fn run_kustomize(
         KustomizeBuild { edited: Some(kustomization), ..KustomizeBuild::new(folder, trust) };
     let rendered = ManifestSet { objects, remarks: Vec::new() };
     // Pass the objects in as if they were the rendered `helmCharts` of that folder.
-    let charts = BTreeMap::from([(trust.root().real(folder), rendered)]);
+    let charts = BTreeMap::from([(trust.root().canonicalize(folder), rendered)]);
     let built = match kustomize::render(&build, &charts).await {
         Ok((output, rendered_in)) => {
             build.objects(folder, &output, &rendered_in, charts).map_err(|error| error.to_string())

@@ -51,10 +51,10 @@ pub(super) struct PreparedRelease {
     /// The user's documents of values. Later ones override earlier ones.
     pub(super) values: Vec<Object>,
     /// The same values as texts for Helm, one for each file.
-    texts: Vec<String>,
+    values_texts: Vec<String>,
     /// The locations at which values files have a second document.
     pub(super) second_documents: Vec<Place>,
-    pub(super) set: Vec<SetValue>,
+    pub(super) set_values: Vec<SetValue>,
     /// Stand-ins for the values that the chart requires and nothing sets.
     pub(super) stand_ins: ValueStandIns,
     /// The files of secret values that are missing because git ignores them.
@@ -71,7 +71,7 @@ struct UserValues {
     documents: Vec<Object>,
     texts: Vec<String>,
     second_documents: Vec<Place>,
-    left_out: Vec<PathBuf>,
+    ignored_files: Vec<PathBuf>,
 }
 
 impl UserValues {
@@ -82,7 +82,7 @@ impl UserValues {
         for source in &release.values {
             match source {
                 ValuesSource::File(file) if is_ignored_secrets_file(file, root) => {
-                    user_values.left_out.push(files::normalize_path(file));
+                    user_values.ignored_files.push(files::normalize_path(file));
                 }
                 ValuesSource::File(file) => user_values.add_file(file, root)?,
                 ValuesSource::InChart(name) => {
@@ -131,14 +131,14 @@ impl UserValues {
 /// Whether a values file is named like one with secrets, and is missing because git ignores it.
 fn is_ignored_secrets_file(file: &Path, root: &BaseFolder) -> bool {
     ignore::names_secrets(&file.to_string_lossy())
-        && ignore::is_left_out(Path::new("."), file, root)
+        && ignore::is_missing_and_ignored(Path::new("."), file, root)
 }
 
 impl PreparedRelease {
     /// Loads the chart of a release with its dependencies, and reads and checks its values.
     pub(super) async fn load(release: &Release, options: &LoadOptions) -> Result<Self, String> {
         let mut chart = Chart::load(&release.source, options).await?;
-        let UserValues { documents, texts, mut second_documents, left_out: ignored_files } =
+        let UserValues { documents, texts, mut second_documents, ignored_files } =
             UserValues::read(release, &chart, options)?;
         if release.replaces_defaults {
             chart.drop_defaults();
@@ -164,9 +164,9 @@ impl PreparedRelease {
             name,
             namespace: release.namespace.clone(),
             values: documents,
-            texts,
+            values_texts: texts,
             second_documents,
-            set: set_values,
+            set_values,
             stand_ins: ValueStandIns::default(),
             ignored_files,
             is_templated: release.is_templated,
@@ -178,7 +178,7 @@ impl PreparedRelease {
 
     /// Returns the user's values merged over the chart's defaults.
     fn merged_values(&self) -> Value {
-        self.chart.with_defaults(&merge_user_values(&self.values, &self.set))
+        self.chart.with_defaults(&merge_user_values(&self.values, &self.set_values))
     }
 
     /// Returns every document of values: the chart's defaults, then the user's.
@@ -186,7 +186,7 @@ impl PreparedRelease {
         let defaults = self.chart.defaults().into_iter().map(|(_, document)| document);
         defaults
             .chain(self.values.iter().cloned())
-            .chain(self.set.iter().map(SetValue::to_document))
+            .chain(self.set_values.iter().map(SetValue::to_document))
             .map(|document| document.json)
             .collect()
     }
@@ -297,7 +297,7 @@ impl PreparedRelease {
         if self.chart.mentions(words) {
             return true;
         }
-        let mut templates = self.texts.iter().filter(|text| text.contains("{{"));
+        let mut templates = self.values_texts.iter().filter(|text| text.contains("{{"));
         templates.any(|text| words.iter().any(|word| text.contains(word)))
     }
 
@@ -328,7 +328,7 @@ impl PreparedRelease {
     /// Turns the stand-ins into placeholders, so that no rule takes them for real values. Then
     /// applies the post-renderers and adds the namespace.
     async fn post_process(&self, mut set: ManifestSet) -> Result<ManifestSet, String> {
-        self.stand_ins.make_unknown(&mut set.objects);
+        self.stand_ins.replace_markers_with_variables(&mut set.objects);
         Box::pin(post_render::apply(&self.post_renderers, &mut set, &self.trust)).await?;
         if let Some(namespace) = &self.namespace {
             set_default_namespace(&mut set.objects, namespace);
@@ -367,12 +367,12 @@ impl PreparedRelease {
         changes: &[ValueChange],
         scratch: &Path,
     ) -> io::Result<Vec<OsString>> {
-        let chart_path = self.chart.lay_out(scratch, revision)?;
+        let chart_path = self.chart.prepare_for_helm(scratch, revision)?;
         let mut arguments: Vec<OsString> =
             vec!["template".into(), (&self.name).into(), chart_path.into()];
 
         // The stand-ins and the changes go into the last file, which overrides the others.
-        let mut texts = self.texts.clone();
+        let mut texts = self.values_texts.clone();
         let overrides = [self.stand_ins.changes().as_slice(), changes].concat();
         if !overrides.is_empty() {
             texts.push(values::overlay(&overrides).to_string());
@@ -383,7 +383,7 @@ impl PreparedRelease {
             arguments.extend(["--values".into(), file.into()]);
         }
 
-        for set_value in &self.set {
+        for set_value in &self.set_values {
             // A `--set` would win over the file with the changes.
             let is_changed = changes
                 .iter()
@@ -405,7 +405,7 @@ impl PreparedRelease {
     /// Turns an error of Helm into a message for the user, without the secrets among the values.
     fn explain_helm_error(&self, error: &str) -> String {
         let error_redactor = ErrorRedactor::for_documents(self.all_values().iter());
-        for set_value in &self.set {
+        for set_value in &self.set_values {
             set_value.register_secrets(&error_redactor.redactor);
         }
         let error = error_redactor.redacted(error);
@@ -444,7 +444,8 @@ impl PreparedRelease {
     /// Parses Helm's output into the objects that this revision applies, in their order.
     fn parse(&self, output: &str, revision: ReleaseRevision<'_>) -> Result<ManifestSet, String> {
         let mut set = ManifestSet::default();
-        set.read_in(output, Path::new("")).map_err(|error| self.explain_parse_error(&error))?;
+        set.add_file_text(output, Path::new(""))
+            .map_err(|error| self.explain_parse_error(&error))?;
 
         let hook_actions: &[&str] = match revision {
             _ if self.is_templated => &["install", "upgrade"],

@@ -203,7 +203,7 @@ fn strings_at<'o>(object: &'o Object, list_pointer: &str) -> Vec<&'o str> {
 /// outside the trusted folders or cannot be read.
 fn read_beside(kustomization: &Object, name: &str, trust: &Trust) -> Option<(String, Place)> {
     let file = files::normalize_path(&kustomization.place.file.with_file_name(name));
-    if !trust.is_inside(&file) {
+    if !trust.is_inside_repository(&file) {
         return None;
     }
     let text = files::read_text(&file, trust.root()).ok()?;

@@ -31,7 +31,7 @@ impl SourceIgnore {
             return false;
         }
 
-        let real_folder = root.real(&path.with_file_name(""));
+        let real_folder = root.canonicalize(&path.with_file_name(""));
         let real_path = real_folder.join(path.file_name().unwrap_or_default());
         self.0.ignores(&ignore_files, &real_path, root)
     }

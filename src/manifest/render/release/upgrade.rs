@@ -25,7 +25,7 @@ impl Releases {
 
         let mut upgraded = None;
         for InstalledRelease { prepared, objects, place, .. } in &self.installed {
-            let installed = settled(objects.clone());
+            let installed = finalized_set(objects.clone());
             let own_keys = keys(&installed);
 
             // A controller does not upgrade one release because another one has changed.
@@ -46,7 +46,7 @@ impl Releases {
                 .collect();
             if let Some(rendered) = prepared.upgrade(&live).await? {
                 let target = upgraded.get_or_insert_with(|| set.clone());
-                apply_differences(target, &installed, &settled(rendered.objects));
+                apply_differences(target, &installed, &finalized_set(rendered.objects));
             }
         }
         Ok(upgraded)
@@ -68,7 +68,7 @@ fn keys_of_changed(old: &ManifestSet, new: &ManifestSet) -> HashSet<ObjectKey> {
 }
 
 /// Returns the objects as a set, each with the namespace in which it would be applied.
-fn settled(objects: Vec<Object>) -> ManifestSet {
+fn finalized_set(objects: Vec<Object>) -> ManifestSet {
     let mut set = ManifestSet { objects, remarks: Vec::new() };
     set.finalize();
     set
@@ -142,7 +142,7 @@ mod tests {
         }
         let mut releases = Releases::default();
         let options = crate::manifest::LoadOptions::for_library();
-        let set = settled(
+        let set = finalized_set(
             releases
                 .install(
                     &Release {

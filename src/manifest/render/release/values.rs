@@ -24,7 +24,8 @@ use std::{
 };
 
 /// The remedy for a release whose values cannot be worked out here.
-pub(super) const RENDER_IT: &str = "render it with your deployment tool and test the output";
+pub(super) const RENDER_YOURSELF_ADVICE: &str =
+    "render it with your deployment tool and test the output";
 
 /// One source of values for a release.
 #[derive(Clone, Debug)]

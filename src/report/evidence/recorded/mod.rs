@@ -103,7 +103,7 @@ impl<T: Target + ?Sized> Recorded<T> {
     }
 
     /// Records a poll, unless its result is the same as last time.
-    fn record_read<V, E: Display + std::error::Error>(
+    fn record_poll<V, E: Display + std::error::Error>(
         &self,
         verb: &str,
         subject: Value,
@@ -113,7 +113,7 @@ impl<T: Target + ?Sized> Recorded<T> {
     ) {
         let observed = match result {
             Ok(value) => describe_answer(value),
-            Err(error) => chain(error).into(),
+            Err(error) => error_with_causes(error).into(),
         };
 
         let key = format!("{verb} {subject}");
@@ -152,14 +152,14 @@ impl<T: Target + ?Sized> Recorded<T> {
         call["of"] = subject;
         match result {
             Ok(value) => call["answer"] = describe_answer(value),
-            Err(error) => call["error"] = chain(error).into(),
+            Err(error) => call["error"] = error_with_causes(error).into(),
         }
         self.evidence.timeline("call", call);
     }
 }
 
 /// An error with all its causes.
-fn chain(error: &dyn std::error::Error) -> String {
+fn error_with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -184,15 +184,15 @@ fn output_excerpt(redactor: &Redactor, bytes: &[u8]) -> Value {
     }
 }
 
-fn name(container: &ContainerRef) -> Value {
+fn container_path(container: &ContainerRef) -> Value {
     format!("{}/{}/{}", container.namespace, container.pod, container.container).into()
 }
 
-fn nothing<V>(_: &V) -> Value {
+fn no_answer<V>(_: &V) -> Value {
     Value::Null
 }
 
-fn process(process: &Process) -> Value {
+fn describe_process(process: &Process) -> Value {
     let Process { pod_uid, restarts, started } = process;
     let started = crate::base::time::rfc3339(*started);
     json!({"pod_uid": pod_uid, "restarts": restarts, "started": started})
@@ -215,7 +215,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         }
         let subject = capability.to_string().into();
         let result = self.inner.capability(capability).await;
-        self.record_read("capability", subject, began, &result, nothing);
+        self.record_poll("capability", subject, began, &result, no_answer);
         result
     }
 
@@ -243,7 +243,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let began = Instant::now();
         let result = self.inner.get(key).await;
         // Waiting steps poll objects many times a second, and are interested in their status.
-        self.record_read("get", key.to_string().into(), began, &result, |object| {
+        self.record_poll("get", key.to_string().into(), began, &result, |object| {
             object.as_ref().map_or(Value::Null, |object| object["status"].clone())
         });
         result
@@ -252,7 +252,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
         let began = Instant::now();
         let result = self.inner.list(kind, namespace).await;
-        self.record_read(
+        self.record_poll(
             "list",
             json!({"kind": kind, "namespace": namespace}),
             began,
@@ -272,7 +272,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.delete(key, grace).await;
         let grace_seconds = grace.map(|grace| grace.as_secs_f64());
         let subject = json!({"object": key.to_string(), "grace_seconds": grace_seconds});
-        self.record_call("delete", subject, began, &result, nothing);
+        self.record_call("delete", subject, began, &result, no_answer);
         result
     }
 
@@ -280,7 +280,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("evict", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.evict(pod).await;
-        self.record_call("evict", pod.to_string().into(), began, &result, nothing);
+        self.record_call("evict", pod.to_string().into(), began, &result, no_answer);
         result
     }
 
@@ -301,7 +301,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
             json!({"object": key.to_string(), "patch": patch}),
             began,
             &result,
-            nothing,
+            no_answer,
         );
         result
     }
@@ -316,8 +316,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let redactor = self.evidence.redactor();
         redactor.learn_from_output(command.join(" ").as_bytes());
         let result = self.inner.exec(container, command, stdin).await;
-        let subject =
-            json!({"container": name(container), "command": command, "stdin_bytes": stdin.len()});
+        let subject = json!({"container": container_path(container), "command": command, "stdin_bytes": stdin.len()});
         self.record_call("exec", subject, began, &result, |output| {
             let stdout = output_excerpt(redactor, &output.stdout);
             let stderr = output_excerpt(redactor, &output.stderr);
@@ -335,13 +334,13 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.attach(container, command).await;
         // `Attached` has no Debug, and its streams are recorded by the ledger, which tracks the
         // writes of the test client.
-        let outcome = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
+        let outcome = result.as_ref().map(|_| ()).map_err(|error| Logged(error_with_causes(error)));
         self.record_call(
             "attach",
-            json!({"container": name(container), "command": command}),
+            json!({"container": container_path(container), "command": command}),
             began,
             &outcome,
-            nothing,
+            no_answer,
         );
         result
     }
@@ -353,8 +352,8 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
             .logs(container, previous)
             .await
             .inspect(|log| self.evidence.redactor().learn_from_output(log));
-        let subject = json!({"container": name(container), "previous": previous});
-        self.record_read("logs", subject, began, &result, |bytes| json!({"bytes": bytes.len()}));
+        let subject = json!({"container": container_path(container), "previous": previous});
+        self.record_poll("logs", subject, began, &result, |bytes| json!({"bytes": bytes.len()}));
         result
     }
 
@@ -364,8 +363,8 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
         let began = Instant::now();
         let result = self.inner.follow_logs(container).await;
-        let outcome = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
-        self.record_call("follow_logs", name(container), began, &outcome, nothing);
+        let outcome = result.as_ref().map(|_| ()).map_err(|error| Logged(error_with_causes(error)));
+        self.record_call("follow_logs", container_path(container), began, &outcome, no_answer);
         Ok(Box::pin(SecretScanningLog {
             log: result?,
             evidence: self.evidence.clone(),
@@ -376,7 +375,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {
         let began = Instant::now();
         let result = self.inner.process(container).await;
-        self.record_read("process", name(container), began, &result, process);
+        self.record_poll("process", container_path(container), began, &result, describe_process);
         result
     }
 
@@ -386,10 +385,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.kill(container, how).await;
         self.record_call(
             "kill",
-            json!({"container": name(container), "how": format!("{how:?}")}),
+            json!({"container": container_path(container), "how": format!("{how:?}")}),
             began,
             &result,
-            nothing,
+            no_answer,
         );
         result
     }
@@ -400,10 +399,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.order(container, order).await;
         self.record_call(
             "order",
-            json!({"container": name(container), "order": format!("{order:?}")}),
+            json!({"container": container_path(container), "order": format!("{order:?}")}),
             began,
             &result,
-            nothing,
+            no_answer,
         );
         result
     }
@@ -412,14 +411,16 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("freeze", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.freeze(container).await;
-        self.record_call("freeze", name(container), began, &result, nothing);
+        self.record_call("freeze", container_path(container), began, &result, no_answer);
         result
     }
 
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
         let began = Instant::now();
         let result = self.inner.is_frozen(container).await;
-        self.record_read("is_frozen", name(container), began, &result, |frozen| (*frozen).into());
+        self.record_poll("is_frozen", container_path(container), began, &result, |frozen| {
+            (*frozen).into()
+        });
         result
     }
 
@@ -427,7 +428,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("thaw", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.thaw(container).await;
-        self.record_call("thaw", name(container), began, &result, nothing);
+        self.record_call("thaw", container_path(container), began, &result, no_answer);
         result
     }
 
@@ -437,7 +438,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.cut(links, lost).await;
         let names: Vec<String> = links.iter().map(Link::to_string).collect();
         let subject = json!({ "links": names, "lost": lost.to_string() });
-        self.record_call("cut", subject, began, &result, nothing);
+        self.record_call("cut", subject, began, &result, no_answer);
         result
     }
 
@@ -450,7 +451,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
             links.iter().map(Link::to_string).collect(),
             began,
             &result,
-            nothing,
+            no_answer,
         );
         result
     }
@@ -459,7 +460,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("stop_node", Manner::Disturbs)?;
         let began = Instant::now();
         let result = self.inner.stop_node(node).await;
-        self.record_call("stop_node", node.into(), began, &result, nothing);
+        self.record_call("stop_node", node.into(), began, &result, no_answer);
         result
     }
 
@@ -467,7 +468,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("start_node", Manner::Disturbs)?;
         let began = Instant::now();
         let result = self.inner.start_node(node).await;
-        self.record_call("start_node", node.into(), began, &result, nothing);
+        self.record_call("start_node", node.into(), began, &result, no_answer);
         result
     }
 
@@ -475,14 +476,14 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("restart_everything", Manner::Disturbs)?;
         let began = Instant::now();
         let result = self.inner.restart_everything().await;
-        self.record_call("restart_everything", Value::Null, began, &result, nothing);
+        self.record_call("restart_everything", Value::Null, began, &result, no_answer);
         result
     }
 
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
         let began = Instant::now();
         let result = self.inner.client(namespace).await;
-        self.record_call("client", namespace.into(), began, &result, name);
+        self.record_call("client", namespace.into(), began, &result, container_path);
         result
     }
 
@@ -494,7 +495,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let began = Instant::now();
         let result = self.inner.client_with_labels(container, labels).await;
         self.record_call("client", container.namespace.as_str().into(), began, &result, |()| {
-            name(container)
+            container_path(container)
         });
         result
     }
@@ -515,7 +516,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("new_volumes_belong_to_root", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.new_volumes_belong_to_root().await;
-        self.record_call("new_volumes_belong_to_root", Value::Null, began, &result, nothing);
+        self.record_call("new_volumes_belong_to_root", Value::Null, began, &result, no_answer);
         result
     }
 
@@ -542,7 +543,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("enforce_memory_limits", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.enforce_memory_limits().await;
-        self.record_call("enforce_memory_limits", Value::Null, began, &result, nothing);
+        self.record_call("enforce_memory_limits", Value::Null, began, &result, no_answer);
         result
     }
 
@@ -550,7 +551,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("make_volumes_resizable", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.make_volumes_resizable().await;
-        self.record_call("make_volumes_resizable", Value::Null, began, &result, nothing);
+        self.record_call("make_volumes_resizable", Value::Null, began, &result, no_answer);
         result
     }
 
@@ -592,7 +593,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         let began = Instant::now();
         let result = self.inner.shell(container).await;
-        self.record_call("shell", name(container), began, &result, |command| {
+        self.record_call("shell", container_path(container), began, &result, |command| {
             command.as_str().into()
         });
         result
@@ -601,7 +602,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn down(&self) -> Result<(), TargetError> {
         let began = Instant::now();
         let result = self.inner.down().await;
-        self.record_call("down", Value::Null, began, &result, nothing);
+        self.record_call("down", Value::Null, began, &result, no_answer);
         result
     }
 }

@@ -117,7 +117,7 @@ fn findings(set: &ManifestSet) -> Vec<crate::verdicts::finding::Finding> {
 #[test]
 fn each_example_fires_and_its_near_miss_does_not() {
     let rules: Vec<_> =
-        CauseRule::all().filter_map(|rule| Some((rule.id, rule.example?))).collect();
+        CauseRule::all().filter_map(|rule| Some((rule.id, rule.bad_and_good_example?))).collect();
     let fires = |id, example| {
         let set = set(example);
         findings(&set).iter().any(|finding| finding.id == id)
@@ -217,8 +217,11 @@ fn a_port_in_quotes_is_one_error(
 }
 
 fn repaired(yaml: &str, set: &ManifestSet, finding: &crate::verdicts::finding::Finding) -> String {
-    Edit::apply(yaml, &repairs::edits(set, &RedisUsage::default(), finding).expect("a repair"))
-        .expect("edits that fit")
+    Edit::apply(
+        yaml,
+        &repairs::repair_edits_of_rule(set, &RedisUsage::default(), finding).expect("a repair"),
+    )
+    .expect("edits that fit")
 }
 
 /// The repair of a prediction is not observed by a run, so a useless edit would count as a fix.

@@ -91,7 +91,7 @@ fn disguise(value: &mut Value) {
 
 #[test]
 fn messages_comments_digests_and_names_change_no_finding() {
-    for example in CauseRule::all().filter_map(|rule| rule.example).flatten() {
+    for example in CauseRule::all().filter_map(|rule| rule.bad_and_good_example).flatten() {
         let mut verdicts = [
             verdict(&edited(example, &|value| prepend("true", value))),
             verdict(&edited(example, &disguise)),
@@ -206,7 +206,7 @@ fn an_echo_whose_output_is_used_is_no_message(#[case] command: &str, #[case] exp
 #[case("redis-replicas", false)]
 fn only_a_whole_word_makes_a_service_one_for_readers(#[case] name: &str, #[case] expected: bool) {
     let mut set = set(CauseRule::with_id("service-selects-replicas")
-        .and_then(|rule| rule.example)
+        .and_then(|rule| rule.bad_and_good_example)
         .expect("an example")[0]);
     set.objects[1].json["metadata"]["name"] = name.into();
     assert_eq!(

@@ -58,12 +58,12 @@ pub(crate) struct AcceptedRepair {
     pub(crate) risks: Vec<String>,
     /// Warnings on how the repair changes the data that Redis starts with. A test rollout may miss
     /// that, because the old manifests may not even start.
-    pub(crate) other_data: Vec<String>,
+    pub(crate) initial_data_changes: Vec<String>,
     /// Steps to take once before the rollout.
     pub(crate) preparations: Vec<String>,
     /// Those of the warnings that are about old files, if Redis starts on a volume that cannot have
     /// any.
-    needless_steps: Vec<String>,
+    needless_warnings: Vec<String>,
 }
 
 impl AcceptedRepair {
@@ -71,8 +71,8 @@ impl AcceptedRepair {
     pub(super) fn cautions(&self) -> Vec<String> {
         self.risks
             .iter()
-            .chain(&self.other_data)
-            .filter(|warning| !self.needless_steps.contains(warning))
+            .chain(&self.initial_data_changes)
+            .filter(|warning| !self.needless_warnings.contains(warning))
             .cloned()
             .collect()
     }
@@ -94,7 +94,7 @@ pub(crate) fn judge(
     let new = AnalyzedSet::new(&new_index);
     reject_sentinels_of_cluster(&old, subject)?;
 
-    let repaired_servers = old.deployment_of(subject);
+    let repaired_servers = old.servers_related_to(subject);
     let mut accepted = AcceptedRepair {
         workloads: repaired_servers.iter().map(|server| server.id.workload.to_string()).collect(),
         ..AcceptedRepair::default()
@@ -104,7 +104,7 @@ pub(crate) fn judge(
             let key = &difference.key;
             return Err(format!("it would change {key}"));
         }
-        accepted.other_data.extend(risk::kept_file(&difference));
+        accepted.initial_data_changes.extend(risk::file_no_longer_removed(&difference));
     }
 
     reject_changes_to_other_containers(&old, &new, &repaired_servers, subject)?;
@@ -229,7 +229,7 @@ pub(super) fn judge_correction(
         if count_api_errors(after) > count_api_errors(before) {
             return Err(format!("the API server would refuse {key}"));
         }
-        accepted.risks.extend(risk::other_claim(&difference));
+        accepted.risks.extend(risk::changed_claim(&difference));
     }
 
     for old_redis in &old.roles.redis {
@@ -237,7 +237,7 @@ pub(super) fn judge_correction(
         let old_limit = old_redis.memory_limit(old.set);
         let new_limit = new_redis.memory_limit(new.set);
         accepted.risks.extend(risk::lower_memory_limit(old_limit, new_limit));
-        accepted.risks.extend(risk::other_image(old_redis, new_redis));
+        accepted.risks.extend(risk::changed_image(old_redis, new_redis));
     }
     judge_effects(&old, &new, accepted)
 }
@@ -282,25 +282,27 @@ fn add_data_risks(
     new: &Redis,
 ) {
     accepted.risks.extend(risk::lower_maxmemory(old_set, old, new));
-    accepted.risks.extend(risk::eviction(old, new));
+    accepted.risks.extend(risk::new_eviction_policy(old, new));
 
     let old_and_new_workload =
         old_set.get(&old.server.id.workload).zip(new_set.get(&new.server.id.workload));
     // A new script that converts the snapshot to an append-only file has its own warning, which
     // replaces the one about `appendonly`.
-    let conversion_warning = old_and_new_workload.and_then(risk::stale_file);
+    let conversion_warning = old_and_new_workload.and_then(risk::stale_append_only_file);
     let mut file_warnings = Vec::new();
     if conversion_warning.is_none() {
-        file_warnings.extend(risk::append_only(old, new));
+        file_warnings.extend(risk::changed_append_only(old, new));
     }
-    file_warnings.extend(risk::other_data(old_set, old, new_set, new));
+    file_warnings.extend(risk::changed_initial_data(old_set, old, new_set, new));
     if risk::has_no_old_files(old_set, old, new) {
-        accepted.needless_steps.extend_from_slice(&file_warnings);
-        accepted.needless_steps.extend(conversion_warning.clone());
+        accepted.needless_warnings.extend_from_slice(&file_warnings);
+        accepted.needless_warnings.extend(conversion_warning.clone());
     }
 
-    accepted.other_data.extend(file_warnings);
-    accepted.other_data.extend(old_and_new_workload.and_then(risk::claim_templates));
+    accepted.initial_data_changes.extend(file_warnings);
+    accepted
+        .initial_data_changes
+        .extend(old_and_new_workload.and_then(risk::changed_claim_templates));
     accepted.risks.extend(conversion_warning);
     accepted.preparations.extend(old_and_new_workload.and_then(strategy_patch));
 }
@@ -444,7 +446,7 @@ impl<'s> AnalyzedSet<'s> {
 
     /// Returns the servers that the subject runs or leads to, with those that replicate or watch
     /// them. If the subject is neither a workload nor a Service of a server, returns all servers.
-    fn deployment_of(&self, subject: &str) -> Vec<&Server> {
+    fn servers_related_to(&self, subject: &str) -> Vec<&Server> {
         let is_subject = |server: &&Server| {
             server.id.workload.to_string() == subject
                 || server.services.iter().any(|service| service.key.to_string() == subject)
@@ -565,7 +567,7 @@ fn is_behind_service(server: &Server, service: &ObjectKey) -> bool {
 /// Whether the file is named like the config file of a Redis or a Sentinel.
 fn is_server_config(path: &str) -> bool {
     let Some((_, name)) = path.rsplit_once('/') else { return false };
-    name == "sentinel.conf" || products::is_redis_with(name, ".conf")
+    name == "sentinel.conf" || products::is_redis_with_suffix(name, ".conf")
 }
 
 /// The words of each line that sets one setting.

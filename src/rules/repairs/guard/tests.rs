@@ -113,7 +113,7 @@ proptest! {
         changes in subsequence(harmless(), 0..=7),
         (harm, reason) in prop::sample::select(harmful()),
     ) {
-        prop_assert_eq!(judged(changes.clone()).map(|passed| [passed.risks, passed.other_data].concat()), Ok(Vec::new()));
+        prop_assert_eq!(judged(changes.clone()).map(|passed| [passed.risks, passed.initial_data_changes].concat()), Ok(Vec::new()));
         let dropped = judged(changes.into_iter().chain([harm])).err().unwrap_or_default();
         prop_assert!(dropped.contains(reason), "{}", dropped);
     }
@@ -230,7 +230,7 @@ fn a_setting_that_comes_into_force_may_harm_earlier_data(
         set
     });
     let passed = judge(&before, &after, "Pod default/other").expect("it passes");
-    let steps = [passed.risks, passed.other_data].concat().concat();
+    let steps = [passed.risks, passed.initial_data_changes].concat().concat();
     assert!(steps.contains(expected) && steps.is_empty() == expected.is_empty(), "{steps}");
 }
 
@@ -242,7 +242,7 @@ fn another_directory_has_other_data(#[case] at: &'static str, #[case] value: &st
     assert!(
         judged([(0, at, value.into())])
             .expect("it passes")
-            .other_data
+            .initial_data_changes
             .concat()
             .contains("the data directory")
     );
@@ -260,7 +260,7 @@ fn a_file_that_is_no_longer_removed_is_other_data() {
     assert!(
         judge(&before, &after, SUBJECT)
             .expect("it passes")
-            .other_data
+            .initial_data_changes
             .concat()
             .contains("removed until now")
     );

@@ -13,9 +13,9 @@
 mod tests;
 
 use super::{
-    candidates::Candidates,
+    candidates::ValueGuesser,
     guard::{self, AcceptedRepair},
-    proposal::{Proposal, is_advised, with_references},
+    proposal::{Proposal, has_shown_repair, with_references},
     wanted::{Rendering, RepairGoal, Want, settings},
 };
 use crate::{
@@ -38,10 +38,10 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The most guesses that are tried for one wanted change.
-const MOST_GUESSES: usize = 16;
+const MAX_GUESSES: usize = 16;
 /// How often the chart is rendered again to confirm a result, if the templates of Redis use random
 /// values or the time.
-const CONFIRMATIONS: usize = 8;
+const CONFIRMATION_RENDERINGS: usize = 8;
 
 /// Adds chart values to the advice of a finding. Returns the line in the user's files that they
 /// change, or `None` if there is no such line or no values were found.
@@ -51,7 +51,7 @@ pub(crate) async fn advise_values(
     finding: &mut Finding,
     redactor: &Redactor,
 ) -> Option<Place> {
-    if !is_advised(finding) {
+    if !has_shown_repair(finding) {
         return None;
     }
     let values = releases.values_for(workload(facts, finding)?)?;
@@ -96,7 +96,7 @@ fn add_to_advice(
     fix.set_rollout_steps(risks, preparations);
     // A report must not show a password. If the user pasted the value without its password, that
     // would change the login.
-    let redacted_yaml = redactor.source(&yaml);
+    let redacted_yaml = redactor.redact_source(&yaml);
     let holds_password = redacted_yaml != yaml;
     if holds_password {
         fix.text.push_str(&format!(
@@ -132,7 +132,7 @@ pub(super) async fn edits(
 fn workload<'a>(facts: &ManifestFacts<'a>, finding: &Finding) -> Option<&'a Object> {
     let any_container = "";
     let server = facts.server(&finding.subject, any_container);
-    facts.set.get(&server.id.workload)
+    facts.objects.get(&server.id.workload)
 }
 
 /// Searches for values that repair the finding. `None` if none are found.
@@ -163,7 +163,7 @@ async fn search(
     let redis_without_claim = if needs_claim { before.redis(&values.key) } else { None };
     let mut goal = RepairGoal::between(&before, &repaired, redis_without_claim);
     if finding.id == out_of_memory::RULE.id {
-        goal.spare_other_sizes(&before, &values.key);
+        goal.spare_workloads_with_other_limit(&before, &values.key);
     }
 
     // An error that exists already, or that the repair itself causes, is no fault of new values.
@@ -171,8 +171,8 @@ async fn search(
     tolerated_errors.extend(predicted_errors(facts, &repaired));
     tolerated_errors.remove(&(finding.id.clone(), finding.subject.clone()));
 
-    let search = ValueSearch { facts, values, finding, before, wanted: goal, tolerated_errors };
-    if search.wanted.wants.is_empty() || search.is_patched(applied_workload) {
+    let search = ValueSearch { facts, values, finding, before, goal, tolerated_errors };
+    if search.goal.wants.is_empty() || search.is_patched(applied_workload) {
         return None;
     }
 
@@ -181,7 +181,7 @@ async fn search(
         &ObjectIndex::new(&values.objects),
         values.objects.get(&values.key),
     ));
-    let candidates = Candidates::new(values, &templates, &edits, &repaired.set);
+    let candidates = ValueGuesser::new(values, &templates, &edits, &repaired.set);
     let accepted = search.run(&candidates, searches).await?;
 
     let is_random = templates.iter().any(|(_, text)| depends_on_chance(text));
@@ -226,7 +226,7 @@ struct ValueSearch<'a> {
     finding: &'a Finding,
     /// The chart's output with the user's present values.
     before: Rendering,
-    wanted: RepairGoal,
+    goal: RepairGoal,
     /// The id and subject of each error that may remain: those that the chart has before or after
     /// the repair, except the finding itself.
     tolerated_errors: BTreeSet<(String, String)>,
@@ -238,7 +238,7 @@ struct AcceptedValues {
     /// The chart's output with these values.
     after: Rendering,
     /// The risks and preparations that the guard has noted.
-    passed: AcceptedRepair,
+    guard_notes: AcceptedRepair,
 }
 
 impl ValueSearch<'_> {
@@ -249,7 +249,7 @@ impl ValueSearch<'_> {
         let mut servers =
             self.before.roles.servers().filter(|server| server.id.workload == self.values.key);
 
-        self.wanted.wants.iter().any(|want| match want {
+        self.goal.wants.iter().any(|want| match want {
             Want::Claim { .. } => false,
             Want::Field(field) => {
                 field.key == self.values.key
@@ -271,18 +271,18 @@ impl ValueSearch<'_> {
     /// Whether the search may succeed without this result. A claim helps even if the chart has no
     /// value for a field that should come with it.
     fn is_optional(&self, want: &Want) -> bool {
-        self.wanted.has_claim() && matches!(want, Want::Field(_))
+        self.goal.wants_claim() && matches!(want, Want::Field(_))
     }
 
     /// Searches for values for each wanted result in turn, and keeps the values found so far.
     /// `None` if a required result is not achieved, or the values cause a new error.
     async fn run(
         &self,
-        candidates: &Candidates<'_>,
+        candidates: &ValueGuesser<'_>,
         searches: &mut ValueSearches,
     ) -> Option<AcceptedValues> {
         let mut accepted: Option<AcceptedValues> = None;
-        for want in &self.wanted.wants {
+        for want in &self.goal.wants {
             let chosen = match &accepted {
                 Some(so_far) if so_far.after.has(want) => continue,
                 Some(so_far) => so_far.changes.clone(),
@@ -298,7 +298,7 @@ impl ValueSearch<'_> {
         // A later value may have undone an earlier one.
         let accepted = accepted?;
         let is_complete =
-            self.wanted.wants.iter().all(|want| accepted.after.has(want) || self.is_optional(want));
+            self.goal.wants.iter().all(|want| accepted.after.has(want) || self.is_optional(want));
         (is_complete && self.adds_no_error(&accepted.after)).then_some(accepted)
     }
 
@@ -307,10 +307,10 @@ impl ValueSearch<'_> {
         &self,
         want: &Want,
         chosen: &[ValueChange],
-        candidates: &Candidates<'_>,
+        candidates: &ValueGuesser<'_>,
         searches: &mut ValueSearches,
     ) -> Option<AcceptedValues> {
-        for guess in candidates.changes_for(want, chosen).into_iter().take(MOST_GUESSES) {
+        for guess in candidates.changes_for(want, chosen).into_iter().take(MAX_GUESSES) {
             // A copy of a value that comes from a Flux variable or a Secret would freeze its text
             // or publish it.
             if guess.iter().any(|(value_pointer, _)| self.values.is_indirect(value_pointer)) {
@@ -336,14 +336,14 @@ impl ValueSearch<'_> {
 
     /// Whether `rendering` has each wanted result that `other` has.
     fn achieves_as_much(&self, rendering: &Rendering, other: &Rendering) -> bool {
-        self.wanted.wants.iter().all(|want| rendering.has(want) || !other.has(want))
+        self.goal.wants.iter().all(|want| rendering.has(want) || !other.has(want))
     }
 
     fn adds_no_error(&self, after: &Rendering) -> bool {
         // Once Redis has a claim, the rules may report that it has no append-only file. That is no
         // new loss: without the claim, the data was lost with the pod anyway.
         let is_revealed_by_claim =
-            |id: &str| self.wanted.has_claim() && category(id) == Category::NoAppendOnlyFile;
+            |id: &str| self.goal.wants_claim() && category(id) == Category::NoAppendOnlyFile;
         let errors = predicted_errors(self.facts, after);
         errors.difference(&self.tolerated_errors).all(|(id, _)| is_revealed_by_claim(id))
     }
@@ -362,16 +362,16 @@ impl ValueSearch<'_> {
             matches!(want, Want::Setting { key, .. } if key.name == "appendonly");
         let sets_only_booleans = changes.iter().all(|(_, value)| value.is_boolean());
         let enables_persistence =
-            self.wanted.has_claim() || (wants_append_only && sets_only_booleans);
+            self.goal.wants_claim() || (wants_append_only && sets_only_booleans);
         let is_acceptable = after.has(want)
-            && self.wanted.explains(&self.before, &after, enables_persistence)
+            && self.goal.allows_all_changes(&self.before, &after, enables_persistence)
             && count_refusals(&after) <= count_refusals(&self.before);
         if !is_acceptable {
             return None;
         }
 
         let guard_notes = guard::judge(&self.before.set, &after.set, &self.finding.subject).ok()?;
-        Some(AcceptedValues { changes, after, passed: guard_notes })
+        Some(AcceptedValues { changes, after, guard_notes })
     }
 
     /// Whether the chart renders the same objects with these values each time.
@@ -380,7 +380,7 @@ impl ValueSearch<'_> {
         accepted: &AcceptedValues,
         searches: &mut ValueSearches,
     ) -> bool {
-        for _ in 0..CONFIRMATIONS {
+        for _ in 0..CONFIRMATION_RENDERINGS {
             let Some(again) = self.values.render_uncached(&accepted.changes, searches).await else {
                 return false;
             };
@@ -393,7 +393,7 @@ impl ValueSearch<'_> {
 
     /// Returns the values with the risks and preparations of the Helm upgrade that applies them.
     fn with_rollout_steps(&self, accepted: AcceptedValues) -> ProvenValues {
-        let AcceptedValues { changes, after, passed: guard_notes } = accepted;
+        let AcceptedValues { changes, after, guard_notes } = accepted;
         let mut risks = guard_notes.cautions();
         risks.extend(self.restart_risk(&after).map(str::to_owned));
 
@@ -408,7 +408,7 @@ impl ValueSearch<'_> {
             preparations.push(step.into());
         }
 
-        for want in self.wanted.wants.iter().filter(|want| !after.has(want)) {
+        for want in self.goal.wants.iter().filter(|want| !after.has(want)) {
             let Want::Field(field) = want else { continue };
             let name = dotted_path(&field.pointer);
             let value = field.after.clone().unwrap_or_default();
@@ -422,7 +422,7 @@ impl ValueSearch<'_> {
 
     /// Returns a warning if the upgrade may lose data by restarting Redis.
     fn restart_risk(&self, after: &Rendering) -> Option<&'static str> {
-        if self.wanted.has_claim() {
+        if self.goal.wants_claim() {
             return None;
         }
         let redis = self.before.redis(&self.values.key)?;

@@ -3,7 +3,7 @@
 
 use super::{
     CallError, ToolCall, apply,
-    duration::A_WEEK,
+    duration::LONGEST_WAIT,
     fields::{name, text},
     flags::Args,
     select::{self, SelectedObject},
@@ -46,7 +46,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
 
     if args.switch_or("wait", true)? {
         let timeout =
-            args.duration("timeout")?.filter(|timeout| !timeout.is_zero()).unwrap_or(A_WEEK);
+            args.duration("timeout")?.filter(|timeout| !timeout.is_zero()).unwrap_or(LONGEST_WAIT);
         for live in &existing {
             wait_until_deleted(call, live, timeout).await?;
         }

@@ -4,7 +4,7 @@ use crate::base::time;
 use std::time::Duration;
 
 /// The longest time that `kubectl` waits. It also waits this long if the duration is negative.
-pub(super) const A_WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The units that Go accepts. `time::duration` also accepts others, such as `min`, which `kubectl`
 /// refuses.
@@ -39,7 +39,7 @@ pub(super) fn parse(text: &str) -> Result<Duration, String> {
         sum = sum.saturating_add(part);
     }
 
-    Ok(if text.starts_with('-') { A_WEEK } else { sum })
+    Ok(if text.starts_with('-') { LONGEST_WAIT } else { sum })
 }
 
 fn is_digit_or_dot(letter: char) -> bool {
@@ -61,7 +61,7 @@ mod tests {
     #[case("1.5s1m", Ok(Duration::from_millis(61_500)))]
     #[case("0", Ok(Duration::ZERO))]
     #[case("0s", Ok(Duration::ZERO))]
-    #[case("-1s", Ok(A_WEEK))]
+    #[case("-1s", Ok(LONGEST_WAIT))]
     #[case("60", Err("missing unit in duration \"60\""))]
     #[case("", Err("invalid duration \"\""))]
     #[case("1w", Err("unknown unit \"w\" in duration \"1w\""))]

@@ -40,7 +40,7 @@ mod yaml;
 
 use super::{scope::ToolScope, tools::BuiltInTool, wire::FrameTag};
 use crate::{
-    config_file::not_under_start,
+    config_file::not_started_message,
     manifest::{Object, ObjectKey},
     targets::{Applied, ContainerRef, Target},
 };
@@ -76,7 +76,7 @@ pub(super) struct ToolCall {
     /// The target's report on the objects that the call applied.
     pub(super) applied: Applied,
     /// The containers that the call has stopped, started or entered.
-    pub(super) lifecycle: ContainerEffects,
+    pub(super) container_effects: ContainerEffects,
     /// The scenario's manifests and settings.
     pub(super) scope: ToolScope,
 }
@@ -90,7 +90,7 @@ impl ToolCall {
     /// Fails if one of the objects is an excluded workload.
     fn check_not_excluded(&self, objects: &[Object]) -> Result<(), CallError> {
         match objects.iter().find(|object| self.is_excluded(object)) {
-            Some(object) => Err(CallError::Refused(not_under_start(&object.subject()))),
+            Some(object) => Err(CallError::Refused(not_started_message(&object.report_name()))),
             None => Ok(()),
         }
     }
@@ -101,7 +101,7 @@ impl ToolCall {
         let selector = selector::ObjectSelector::parse(selector)?;
 
         let mut selected = Vec::new();
-        for workload in self.scope.set.workloads() {
+        for workload in self.scope.manifests.workloads() {
             let pod_template = workload.object.json.pointer(workload.template);
             if pod_template.is_some_and(|pod| selector.matches_labels(pod)) {
                 selected.push(workload.object.clone());
@@ -244,7 +244,7 @@ fn without_sudo_flags(words: &[String]) -> &[String] {
 }
 
 fn redis_client_refusal(call: &ToolCall, program: &str) -> CallError {
-    let is_compose = call.scope.set.objects.iter().any(Object::is_of_compose);
+    let is_compose = call.scope.manifests.objects.iter().any(Object::is_of_compose);
     let exec = if is_compose { "docker compose exec SERVICE" } else { "kubectl exec POD --" };
     CallError::refused(
         program,

@@ -3,7 +3,7 @@
 
 use super::{
     CallError, ToolCall,
-    duration::A_WEEK,
+    duration::LONGEST_WAIT,
     fields::{list, name, number, text},
     flags::Args,
     select::{self, SelectedObject},
@@ -90,7 +90,8 @@ async fn follow_rollout(
     workload: &SelectedObject,
 ) -> Result<(), CallError> {
     let key = workload.key();
-    let timeout = args.duration("timeout")?.filter(|timeout| !timeout.is_zero()).unwrap_or(A_WEEK);
+    let timeout =
+        args.duration("timeout")?.filter(|timeout| !timeout.is_zero()).unwrap_or(LONGEST_WAIT);
     let watch = args.switch_or("watch", true)?;
 
     let last_message = Mutex::new(String::new());

@@ -5,7 +5,7 @@
 use super::{
     CallError, ToolCall, apply,
     delete::wait_until_deleted,
-    duration::A_WEEK,
+    duration::LONGEST_WAIT,
     exec::exit_code_to_result,
     fields::{list, number, text},
     flags::Args,
@@ -64,7 +64,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
         if !args.switch_or("quiet", false)? {
             call.print_line(format!("pod \"{name}\" deleted")).await?;
         }
-        wait_until_deleted(call, &SelectedObject { resource, object }, A_WEEK).await?;
+        wait_until_deleted(call, &SelectedObject { resource, object }, LONGEST_WAIT).await?;
     }
     result
 }
@@ -130,7 +130,7 @@ fn pod_labels(args: &Args, name: &str) -> Result<BTreeMap<String, String>, CallE
 async fn attach_to_pod(call: &ToolCall, args: &Args, key: &ObjectKey) -> Result<(), CallError> {
     let timeout = args.duration("pod-running-timeout")?.unwrap_or(DEFAULT_START_TIMEOUT);
     wait_for_status(call, key, timeout, "to run", has_started).await?;
-    let status_at_end = wait_for_status(call, key, A_WEEK, "to end", has_terminated).await?;
+    let status_at_end = wait_for_status(call, key, LONGEST_WAIT, "to end", has_terminated).await?;
 
     let log = terminated_log(call, key, &status_at_end, timeout).await?;
     call.write_stdout(log).await?;

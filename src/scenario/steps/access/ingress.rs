@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 
 /// A connection from a client pod to Redis.
 pub(super) struct IngressAttempt<'a> {
-    pub(super) set: &'a ObjectIndex<'a>,
+    pub(super) index: &'a ObjectIndex<'a>,
     pub(super) redis: Workload<'a>,
     /// The namespace of the client pod.
     pub(super) namespace: &'a str,
@@ -147,7 +147,7 @@ impl<'a> IngressAttempt<'a> {
     /// Whether the connection is admitted only because of the `name` label that the test run gave
     /// the client's namespace when it created it.
     pub(super) fn needs_added_label(&self) -> bool {
-        let has_namespace_manifest = self.set.named("Namespace", "", self.namespace).is_some();
+        let has_namespace_manifest = self.index.named("Namespace", "", self.namespace).is_some();
         let admitting = self.admitting_entries();
         if has_namespace_manifest || admitting.is_empty() {
             return false;
@@ -177,7 +177,8 @@ impl<'a> IngressAttempt<'a> {
 
     /// Returns the NetworkPolicies that limit the ingress of the Redis pods.
     fn policies(&self) -> Vec<&'a Object> {
-        PolicyPod::for_workload(self.set, &self.redis).policies(self.set, Direction::Ingress)
+        PolicyPod::for_workload(self.index, &self.redis)
+            .isolating_policies(self.index, Direction::Ingress)
     }
 
     /// Returns the entries of the policies that limit the ingress of Redis. Those with an `ipBlock`
@@ -223,7 +224,7 @@ impl<'a> IngressAttempt<'a> {
         let port = self.port;
         let rule = entry.policy.at(&entry.rule_pointer);
         let allows_port = rule.is_some_and(|rule| {
-            PolicyPod::for_workload(self.set, &self.redis).has_port_in(rule, port)
+            PolicyPod::for_workload(self.index, &self.redis).has_port_in(rule, port)
         });
         if !allows_port {
             terms.push(entry.unmet_term(
@@ -250,7 +251,7 @@ impl<'a> IngressAttempt<'a> {
     /// Returns the labels of the client's namespace: those in the manifests, or else those that the
     /// run created it with.
     fn namespace_labels(&self) -> Map<String, Value> {
-        match self.set.named("Namespace", "", self.namespace) {
+        match self.index.named("Namespace", "", self.namespace) {
             Some(namespace) => json::labels(&namespace.json).clone(),
             None if self.namespace == self.redis.object.namespace() => Map::new(),
             None => Map::from_iter([("name".to_owned(), json!(self.namespace))]),
@@ -384,7 +385,7 @@ spec:
             Map::from_iter([("app".to_owned(), json!("shop"))]),
         );
         explain(&IngressAttempt {
-            set: &ObjectIndex::new(&set),
+            index: &ObjectIndex::new(&set),
             redis,
             namespace,
             labels,

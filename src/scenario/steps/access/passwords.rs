@@ -113,7 +113,7 @@ impl ScenarioStage {
     }
 
     /// Fails unless the Redis pod mounts the password as a file that other users cannot read.
-    fn password_is_mounted_privately(&self) -> StepResult {
+    fn require_private_password_mount(&self) -> StepResult {
         let PasswordSource { secret, key, .. } = self.password_source()?;
         let redis_object = self.redis_object()?;
         let modes = Workload::of(&redis_object)
@@ -211,7 +211,7 @@ fn modes_in_volume(volume: &Value, secret: &str, key: &str) -> Vec<u64> {
 #[then("the password's Secret is mounted with a restricted mode")]
 async fn the_secret_is_mounted(world: &mut World) -> StepResult {
     world.record_other_workloads_unchecked()?;
-    world.stage.password_is_mounted_privately()
+    world.stage.require_private_password_mount()
 }
 
 /// The password in the manifests must not be a text such as `change me`, `placeholder`, `todo` or
@@ -220,7 +220,7 @@ async fn the_secret_is_mounted(world: &mut World) -> StepResult {
 #[then("the password is not a placeholder")]
 async fn the_password_is_no_placeholder(world: &mut World) -> StepResult {
     let PasswordSource { secret, pointer, value, .. } = world.stage.password_source()?;
-    let user_manifests = world.stage.written()?;
+    let user_manifests = world.stage.written_manifests()?;
     let written_secret = user_manifests.get(&secret);
     // A Secret that the run generated says nothing about the user's password.
     world.require_premise(
@@ -244,7 +244,7 @@ async fn the_password_is_no_placeholder(world: &mut World) -> StepResult {
 /// Then give the ACL user `default` one, without `nopass`.
 #[then("every Redis refuses clients without the password")]
 async fn every_redis_refuses(world: &mut World) -> StepResult {
-    world.password_is_required().await?;
+    world.check_password_is_required().await?;
 
     let mut failures = Vec::new();
     for instance in world.every_redis().await? {
@@ -260,7 +260,7 @@ async fn try_named_users(world: &mut World, instance: &ServerInstance) -> StepRe
     let client = world.client().await?;
     let users = AclUsers::fetch(&client, &instance.endpoint, &instance.server.config).await?;
     if let Some(reason) = &users.no_answer {
-        return Err(no_answer(instance, reason));
+        return Err(no_answer_failure(instance, reason));
     }
     if !users.are_listed && instance.server.config.setting("aclfile").is_some() {
         world.record_not_checked(
@@ -291,19 +291,21 @@ async fn try_named_users(world: &mut World, instance: &ServerInstance) -> StepRe
                 );
                 failures.push(Failure::violated(message).pointing_to(place).fixed_by(fix));
             }
-            UnauthenticatedAccess::Unknown(reason) => return Err(no_answer(instance, &reason)),
+            UnauthenticatedAccess::Unknown(reason) => {
+                return Err(no_answer_failure(instance, &reason));
+            }
         }
     }
     Ok(failures)
 }
 
-fn no_answer(instance: &ServerInstance, reason: &str) -> Failure {
+fn no_answer_failure(instance: &ServerInstance, reason: &str) -> Failure {
     Failure::broken(format!("{} does not answer: {reason}", instance.name))
 }
 
 impl World {
     /// Fails if the user `default` gets in without its password.
-    pub(in crate::scenario::steps) async fn password_is_required(&mut self) -> StepResult {
+    pub(in crate::scenario::steps) async fn check_password_is_required(&mut self) -> StepResult {
         const LOGINS: [(&str, Option<&str>); 2] =
             [("without a password", None), ("with a wrong password", Some(WRONG_PASSWORD))];
 
@@ -317,7 +319,7 @@ impl World {
                 let reaction = match access {
                     UnauthenticatedAccess::Refused => continue,
                     UnauthenticatedAccess::Unknown(reason) => {
-                        return Err(no_answer(&instance, &reason));
+                        return Err(no_answer_failure(&instance, &reason));
                     }
                     UnauthenticatedAccess::Restricted => "lets a client in",
                     UnauthenticatedAccess::UsesKeys => "answers GET",
@@ -339,7 +341,7 @@ impl World {
 #[then("the password is in a file that other users cannot read")]
 async fn the_password_is_in_a_file(world: &mut World) -> StepResult {
     world.record_other_workloads_unchecked()?;
-    world.stage.password_is_mounted_privately()?;
+    world.stage.require_private_password_mount()?;
 
     let redis = world.stage.redis()?;
     let redis_object = world.stage.redis_object()?;
@@ -366,13 +368,17 @@ async fn the_password_is_in_a_file(world: &mut World) -> StepResult {
     if copies.is_empty() {
         Ok(())
     } else {
-        Err(readable_copies(&world.stage, &redis_object, copies))
+        Err(readable_copies_failure(&world.stage, &redis_object, copies))
     }
 }
 
 /// Returns the violation for world-readable files that contain the password. `copies` has their
 /// paths and must not be empty.
-fn readable_copies(stage: &ScenarioStage, redis_object: &Object, copies: &[&str]) -> Failure {
+fn readable_copies_failure(
+    stage: &ScenarioStage,
+    redis_object: &Object,
+    copies: &[&str],
+) -> Failure {
     let message = format!(
         "the password is also in {}, which every user of the container can read",
         copies.join(", ")
@@ -420,7 +426,7 @@ declare!(runs_with_an_awkward_password: StartsRedis);
 /// waits until Redis is ready.
 #[given("Redis runs with a password full of special characters")]
 async fn runs_with_an_awkward_password(world: &mut World) -> StepResult {
-    runs_with_the_password(world, SPECIAL_CHARACTERS_PASSWORD).await
+    start_with_password(world, SPECIAL_CHARACTERS_PASSWORD).await
 }
 
 declare!(runs_with_a_base64_password: StartsRedis);
@@ -428,7 +434,7 @@ declare!(runs_with_a_base64_password: StartsRedis);
 /// until Redis is ready.
 #[given("Redis runs with a base64 password")]
 async fn runs_with_a_base64_password(world: &mut World) -> StepResult {
-    runs_with_the_password(world, BASE64_PASSWORD).await
+    start_with_password(world, BASE64_PASSWORD).await
 }
 
 /// Replaces the password in every Secret.
@@ -455,7 +461,7 @@ fn replace_password(set: &mut ManifestSet, old: &str, new: &str) {
 }
 
 /// Applies the manifests with this password, and waits until Redis is ready.
-async fn runs_with_the_password(world: &mut World, password: &str) -> StepResult {
+async fn start_with_password(world: &mut World, password: &str) -> StepResult {
     // Keep the password out of the evidence files.
     world.stage.evidence().secret(password);
 
@@ -469,7 +475,7 @@ async fn runs_with_the_password(world: &mut World, password: &str) -> StepResult
     let breaking_sed = find_sed_that_breaks(&world.stage, password)?;
 
     // Without a limit, the wait lasts as long as the manifests allow.
-    let Err(failure) = world.redis_becomes_ready(None).await else { return Ok(()) };
+    let Err(failure) = world.await_redis_ready(None).await else { return Ok(()) };
     match breaking_sed {
         Some(place) if failure.is_violation() => {
             let message =
@@ -496,7 +502,7 @@ fn find_sed_that_breaks(stage: &ScenarioStage, password: &str) -> StepResult<Opt
 
     let breaking_line = roles
         .servers()
-        .flat_map(|server| facts.lines(server))
+        .flat_map(|server| facts.command_and_file_lines(server))
         .find(|(line, _)| is_sed_that_breaks(line, password));
     Ok(breaking_line.map(|(_, place)| place))
 }

@@ -120,7 +120,7 @@ async fn connections_of_other_applications(
 
         let is_job = !workload.lasts();
         let is_client_job = relation == Relation::Client && is_job;
-        if relation != Relation::Part && !is_client_job {
+        if relation != Relation::PartOfRedis && !is_client_job {
             unwanted_workloads.push((workload, relation));
         }
     }
@@ -241,7 +241,7 @@ async fn only_its_clients_reach_redis(world: &mut World) -> StepResult {
             for from in ingress.pods_of(&workload) {
                 connections.push(ExpectedConnection { from, port, allowed: true });
             }
-        } else if !matches!(relation, Relation::Part | Relation::Client) {
+        } else if !matches!(relation, Relation::PartOfRedis | Relation::Client) {
             unwanted_workloads.push((workload, relation));
         }
     }

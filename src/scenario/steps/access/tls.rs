@@ -136,7 +136,7 @@ async fn generate_certificate_secret(world: &mut World) -> StepResult {
     // then does not count against the manifests.
     let doubt = "TLS may not work with a generated certificate (add a block `# runbook: \
                  tls-certificates` to README.md)";
-    world.stage.assumed.add(Assumption::new(
+    world.stage.assumptions.add(Assumption::new(
         AssumptionKind::Invented,
         VerdictEffect::Hinders,
         "certificate",

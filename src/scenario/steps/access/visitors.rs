@@ -282,7 +282,7 @@ pub(super) async fn try_connections(
     for connection in connections {
         // The container behind the port may not run, for lack of its image. A connection to that
         // port would say nothing about the policy.
-        match world.stage.left_out_at(&workload, connection.port)? {
+        match world.stage.unstarted_container_at(&workload, connection.port)? {
             Some(unstarted) => unstarted_container = Some(unstarted),
             None if connection.allowed => allowed.push(connection),
             None => forbidden.push(connection),
@@ -306,14 +306,14 @@ pub(super) async fn try_connections(
         let peer = &connection.from;
         let mismatch = find_mismatch(&visitors[peer], connection, &redis_pods, deadline).await?;
         let attempt = IngressAttempt {
-            set: &index,
+            index: &index,
             redis,
             namespace: &peer.namespace,
             labels: peer.json_labels(),
             port: connection.port,
         };
         if connection.allowed && attempt.needs_added_label() {
-            world.stage.assumed.add(added_label_assumption(&peer.namespace));
+            world.stage.assumptions.add(added_label_assumption(&peer.namespace));
         }
 
         let Some(message) = mismatch else { continue };

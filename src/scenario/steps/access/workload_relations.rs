@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Relation {
     /// It belongs to that Redis: a server, an exporter or a proxy.
-    Part,
+    PartOfRedis,
     /// It is configured to reach that Redis, or one of its commands connects to it.
     Client,
     /// It is given Redis addresses, but only those of another Redis.
@@ -72,9 +72,9 @@ pub(super) fn relations<'s>(
             addressed_service_keys.iter().any(|service| !other_services.contains(service));
 
         let relation = if redis_workloads.contains(&key) {
-            Relation::Part
+            Relation::PartOfRedis
         } else if addresses_this_redis
-            || configured_clients.contains(&workload.object.subject())
+            || configured_clients.contains(&workload.object.report_name())
             || connects_to_any(&index, &workload, &servers)
         {
             Relation::Client
@@ -122,7 +122,7 @@ fn connects_to_any(index: &ObjectIndex<'_>, workload: &Workload<'_>, servers: &[
     let services: Vec<_> = servers.iter().flat_map(|server| &server.services).collect();
     let mut calls =
         workload.containers().flat_map(|container| HostCall::for_container(index, &container));
-    calls.any(|call| services.iter().any(|service| call.names(service)))
+    calls.any(|call| services.iter().any(|service| call.names_service(service)))
 }
 
 /// Whether the workload mentions Redis, or reads a Secret or ConfigMap that is not in the set.
@@ -157,7 +157,7 @@ fn may_use_redis(index: &ObjectIndex<'_>, workload: &Workload<'_>) -> bool {
 /// The ingress to the port of Redis, as the NetworkPolicies describe it. It is used only to choose
 /// which connections are tried.
 pub(super) struct RedisIngress<'s> {
-    set: &'s ObjectIndex<'s>,
+    index: &'s ObjectIndex<'s>,
     redis: Workload<'s>,
     /// The port of the Redis pod to which clients connect.
     port: u16,
@@ -178,7 +178,7 @@ impl<'s> RedisIngress<'s> {
             .map(|policy| policy.json["spec"].to_string())
             .collect();
         let (port, _tls) = server.entrance();
-        Ok(Self { set, redis, port, policy_specs })
+        Ok(Self { index: set, redis, port, policy_specs })
     }
 
     /// Returns one peer for each pod of the workload that a policy can distinguish from the others.
@@ -202,7 +202,7 @@ impl<'s> RedisIngress<'s> {
     fn entries_admitting(&self, pod: &PolicyPeer) -> Vec<IngressEntryId> {
         let labels = pod.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
         let attempt = IngressAttempt {
-            set: self.set,
+            index: self.index,
             redis: self.redis,
             namespace: &pod.namespace,
             labels,
@@ -233,7 +233,7 @@ impl<'s> RedisIngress<'s> {
             let admitted = self.pods_of(workload).into_iter().find(|pod| self.is_admitted(pod));
             let Some(pod) = admitted else { continue };
 
-            let name = workload.object.subject();
+            let name = workload.object.report_name();
             if *relation == Relation::Unknown {
                 let reason = "is admitted by a NetworkPolicy, and the manifests do not show \
                               whether it uses Redis";
@@ -264,13 +264,13 @@ impl<'s> RedisIngress<'s> {
     }
 
     fn places_of_unknown_peers(&self) -> Vec<Place> {
-        let pods = self.set.manifests.workloads().flat_map(|workload| self.pods_of(&workload));
+        let pods = self.index.manifests.workloads().flat_map(|workload| self.pods_of(&workload));
         let used_entries: BTreeSet<IngressEntryId> =
             pods.flat_map(|pod| self.entries_admitting(&pod)).collect();
-        let redis = PolicyPod::for_workload(self.set, &self.redis);
+        let redis = PolicyPod::for_workload(self.index, &self.redis);
 
         let mut places = Vec::new();
-        for policy in redis.policies(self.set, Direction::Ingress) {
+        for policy in redis.isolating_policies(self.index, Direction::Ingress) {
             for (rule_pointer, rule) in policy.items_at("/spec/ingress") {
                 if !redis.has_port_in(rule, self.port) {
                     continue;

@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 ///
 /// The failure of a dependency comes first in the message. The result is no violation if the
 /// dependency only lacks something in the test environment, such as its image.
-pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Failure) -> Failure {
+pub(in crate::scenario::steps) async fn add_cause(world: &mut World, failure: Failure) -> Failure {
     // A failure with lost writes or with findings already says what went wrong.
     let needs_no_cause =
         !failure.is_violation() || failure.has_loss() || !failure.findings().is_empty();
@@ -48,7 +48,7 @@ pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Fail
 
 /// Adds why Redis lost its keys, unless the failure is about something other than data.
 async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
-    let step = world.stage.case.scenario.steps.get(world.step);
+    let step = world.stage.case.scenario.steps.get(world.step_index);
     let ignores_data = step.is_some_and(|step| {
         Property::InjectsFault.applies_to(step) || Property::IgnoresData.applies_to(step)
     });
@@ -76,7 +76,8 @@ async fn failed_dependency(world: &mut World, failure: &Failure) -> StepResult<O
         set.workloads().filter(|workload| started.contains(&workload.object.key())).collect();
 
     // An application that has worked until a fault does not need what was missing all along.
-    let never_worked = world.fault.began().is_none() && uses_application(world);
+    let never_worked =
+        world.fault_timeline.last_fault_or_healing().is_none() && uses_application(world);
     let has_crashed = failure.cause().is_some();
     let message = failure.to_string();
 
@@ -89,7 +90,7 @@ async fn failed_dependency(world: &mut World, failure: &Failure) -> StepResult<O
         let is_needed = applications
             .iter()
             .filter(|application| application.object.key() != key)
-            .any(|application| needs(&set, application, candidate));
+            .any(|application| depends_on_workload(&set, application, candidate));
         let is_suspect = if started.contains(&key) {
             // A step may have stopped this workload on purpose, or has reported its crash itself.
             is_needed && never_worked && !has_crashed
@@ -120,10 +121,10 @@ async fn start_failure(
     let unstarted_containers = &world.stage.applied()?.without_program;
     if let Some(container) = unstarted_containers.iter().find(|container| container.owner == key) {
         // The missing image is a difference from production, so the failure is no violation.
-        let text = format!("{} did not run", workload.object.subject());
+        let text = format!("{} did not run", workload.object.report_name());
         let assumption = Assumption::hindering(AssumptionKind::StandIn, &container.image, text);
         let failure = missing_image(container, &key.name).within(&assumption.text);
-        return Ok(Some(failure.held_against(Some(assumption))));
+        return Ok(Some(failure.skipped_if_explained_by(Some(assumption))));
     }
 
     let pods = pods_of(target, &key).await?;
@@ -141,12 +142,12 @@ async fn start_failure(
 /// before it counts too.
 fn uses_application(world: &World) -> bool {
     let steps = &world.stage.case.scenario.steps;
-    let Some(current) = steps.get(world.step) else { return false };
+    let Some(current) = steps.get(world.step_index) else { return false };
     if needs_applications(current) {
         return true;
     }
 
-    let last_action = steps.iter().take(world.step).rfind(|step| step.ty != StepType::Then);
+    let last_action = steps.iter().take(world.step_index).rfind(|step| step.ty != StepType::Then);
     current.ty == StepType::Then && last_action.is_some_and(needs_applications)
 }
 
@@ -157,7 +158,11 @@ fn host_names<'s>(set: &'s ManifestSet, workload: &Workload<'s>) -> Vec<&'s str>
 
 /// Whether the application has the other workload in `depends_on`, or its host name in a variable
 /// or an argument.
-fn needs<'s>(set: &'s ManifestSet, application: &Workload<'s>, other: &Workload<'s>) -> bool {
+fn depends_on_workload<'s>(
+    set: &'s ManifestSet,
+    application: &Workload<'s>,
+    other: &Workload<'s>,
+) -> bool {
     let mut settings = Vec::new();
     for container in application.containers() {
         let variables = set.environment(&container);

@@ -18,12 +18,12 @@ const FIND_DATA_FILES: &str = r#"find "$@" -type f ! -name '*.pid' ! -name '*.lo
 /// Adds the caveat if the container has files in an `emptyDir`, and a later step sends a request to
 /// an application. An `emptyDir` survives the kill of a container, so the answer may come from the
 /// application's files and not from Redis.
-pub(super) async fn qualify_kill(
+pub(super) async fn add_caveat_for_kept_files(
     world: &mut World,
     workload: &Workload<'_>,
     container: &ContainerRef,
 ) -> StepResult {
-    let mut later_steps = world.stage.case.scenario.steps.iter().skip(world.step + 1);
+    let mut later_steps = world.stage.case.scenario.steps.iter().skip(world.step_index + 1);
     if !later_steps.any(sends_request_to_application) {
         return Ok(());
     }

@@ -78,7 +78,7 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> StepResult {
         inject_if_redis(world, &workload, Some(container), RedisFaultKind::Kill).await?;
     if !was_injected {
         if let Some(first) = victims.first() {
-            temporary_files::qualify_kill(world, &workload, first).await?;
+            temporary_files::add_caveat_for_kept_files(world, &workload, first).await?;
         }
         faults::record_fault_start(world, &format!("{name} is killed"));
         let kills =
@@ -130,7 +130,7 @@ pub(in crate::scenario::steps) async fn ensure_started(
     workload: &Workload<'_>,
 ) -> StepResult {
     let key = workload.object.key();
-    if world.fault.stopped.contains_key(&key) {
+    if world.fault_timeline.stopped_applications.contains_key(&key) {
         return Ok(());
     }
     let is_first_use = world.applications.started.insert(key.clone());
@@ -217,7 +217,7 @@ async fn await_new_processes(
 
     // Without a probe, Redis is ready before it has loaded its data.
     if world.stage.redis().is_ok_and(|redis| redis.workload == key) {
-        world.redis_becomes_ready(None).await?;
+        world.await_redis_ready(None).await?;
     }
     Ok(())
 }

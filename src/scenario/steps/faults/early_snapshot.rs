@@ -73,7 +73,7 @@ impl World {
                 PersistenceInBound::AppendOnly
             } else {
                 let save = self.setting_of(redis, "save").await?.unwrap_or_default();
-                let changes = changes_to_save(self, run, &redis.endpoint).await?;
+                let changes = count_unsaved_changes(self, run, &redis.endpoint).await?;
                 PersistenceInBound::from_save_rules(&save, bound, changes)
             };
 
@@ -92,7 +92,7 @@ impl World {
 }
 
 /// Returns how many changes count for a save rule, or `u64::MAX` if Redis does not report that.
-async fn changes_to_save(
+async fn count_unsaved_changes(
     world: &mut World,
     run: &SurvivalRun,
     endpoint: &Endpoint,

@@ -16,7 +16,7 @@ use crate::{
         Failure, Premise, StepResult, World,
         faults::{
             fault_began, inject_fault, record::record_failover, record_fault_healing,
-            set_recovery_limit, watch::updated_run,
+            set_recovery_limit, watch::run_with_updated_records,
         },
         redis::sentinels,
         survival::{diagnose, unless_stalled},
@@ -118,9 +118,9 @@ async fn failover_limit(world: &mut World) -> StepResult<Duration> {
 /// Returns the moment from which the time of a failover counts: that of the fault, healing or
 /// command that caused it. A command that asks for a failover may not have shown an effect yet.
 async fn failover_began(world: &mut World) -> StepResult<Instant> {
-    let run = updated_run(world).await?;
+    let run = run_with_updated_records(world).await?;
     // If no fault is waiting for its failover, the last command or procedure counts as the fault.
-    if !run.has_faults() || world.fault.promoted.is_some() {
+    if !run.has_faults() || world.fault_timeline.accepted_new_master.is_some() {
         tracker::count_as_fault(&run);
         world.record_faults(&run);
     }
@@ -128,14 +128,14 @@ async fn failover_began(world: &mut World) -> StepResult<Instant> {
     // A "watched" fault is such a command or procedure, whose effect only polls can show.
     let watched_fault = run.tracker.borrow().watched_fault();
     if let Some((step, effect)) = watched_fault
-        && world.fault.awaiting_recovery().is_none()
-        && let Some(began) = effect.began.or(world.fault.first_action_since(step))
+        && world.fault_timeline.awaiting_recovery().is_none()
+        && let Some(began) = effect.began.or(world.fault_timeline.first_action_since(step))
     {
         return Ok(began);
     }
 
     let is_replaced = old_master(&run).is_ok_and(|old| has_successor(&run, &old));
-    let Some(record) = world.fault.last_redis_record() else { return fault_began(world) };
+    let Some(record) = world.fault_timeline.last_redis_record() else { return fault_began(world) };
     // A healing cannot have caused a promotion that came before it.
     let was_promoted_before_healing = is_replaced
         && record.healed.is_some_and(|healed| healed.elapsed() < run.time_since_promotion());
@@ -150,7 +150,7 @@ async fn failover_began(world: &mut World) -> StepResult<Instant> {
 struct FailoverWait<'r> {
     run: &'r SurvivalRun,
     /// The old master, as it was before the fault.
-    old: &'r Member,
+    old_master: &'r Member,
     /// When the failover was caused.
     began: Instant,
     /// The `down-after-milliseconds` of the Sentinels, if the old master may stay by restarting
@@ -165,8 +165,8 @@ impl FailoverWait<'_> {
     /// over or the old master may stay.
     async fn poll_once(&self) -> StepResult<Look<String>> {
         let view = self.run.poll().await?;
-        let old_pod = &self.old.pod;
-        if let Some(new_master) = successor(self.run, &view, self.old) {
+        let old_pod = &self.old_master.pod;
+        if let Some(new_master) = successor(self.run, &view, self.old_master) {
             return Ok(Look::Ready(format!(
                 "{} is master in the place of {old_pod}",
                 new_master.pod
@@ -184,10 +184,9 @@ impl FailoverWait<'_> {
     /// follow any more.
     fn restart_time_if_still_master(&self, view: &HealthView) -> Option<Duration> {
         let detection_time = self.down_after? + ELECTION_OVERHEAD;
-        let restarted = view
-            .masters()
-            .map(|(master, _)| master)
-            .find(|master| master.pod == self.old.pod && master.run_id != self.old.run_id)?;
+        let restarted = view.masters().map(|(master, _)| master).find(|master| {
+            master.pod == self.old_master.pod && master.run_id != self.old_master.run_id
+        })?;
         let back_after = *self.back_after.get_or_init(|| self.began.elapsed());
         if back_after >= detection_time {
             return None;
@@ -210,8 +209,13 @@ async fn await_new_master(
 ) -> StepResult {
     let run = world.run().await?;
     let old = old_master(&run)?;
-    let failover =
-        FailoverWait { run: &run, old: &old, began, down_after, back_after: OnceCell::new() };
+    let failover = FailoverWait {
+        run: &run,
+        old_master: &old,
+        began,
+        down_after,
+        back_after: OnceCell::new(),
+    };
     let goal = if run.view().topology() == RedisTopology::Sentinel {
         "most Sentinels to name another master than"
     } else {
@@ -226,7 +230,8 @@ async fn await_new_master(
         Ok(outcome) => outcome,
         Err(failure) => {
             let title = format!("no replica took over from the master {} in time", old.pod);
-            let failure = diagnose::not_promoted(world, &run, failure.titled(&title)).await;
+            let failure =
+                diagnose::explain_missing_promotion(world, &run, failure.titled(&title)).await;
             return Err(failure.pointing_to(world.stage.place_of_monitor()));
         }
     };
@@ -235,7 +240,7 @@ async fn await_new_master(
     }
 
     record_failover(world, &run, began);
-    world.fault.promoted = Some(run.master().pod);
+    world.fault_timeline.accepted_new_master = Some(run.master().pod);
     world.stage.note(format!("after {:.1} s: {outcome}", began.elapsed().as_secs_f64()));
     Ok(())
 }
@@ -275,11 +280,15 @@ async fn await_any_master(world: &mut World) -> StepResult {
 }
 
 /// Fails if another Redis is made master within this time.
-async fn master_stays(world: &mut World, duration: Duration) -> StepResult {
-    let run = updated_run(world).await?;
+async fn check_master_stays(world: &mut World, duration: Duration) -> StepResult {
+    let run = run_with_updated_records(world).await?;
     let master_at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
-    let master =
-        world.fault.promoted.clone().or(master_at_fault).unwrap_or_else(|| run.master().pod);
+    let master = world
+        .fault_timeline
+        .accepted_new_master
+        .clone()
+        .or(master_at_fault)
+        .unwrap_or_else(|| run.master().pod);
     let deadline = Instant::now() + duration;
     let initial_view = run.observation.borrow().before.view.clone();
     if initial_view.replicas().next().is_none() {
@@ -329,9 +338,9 @@ fn find_rival(
     None
 }
 
-/// Checks that `master` still exists when [`master_stays`] has finished watching, and that most
-/// Sentinels name it. Sentinels on a busy machine may miss a poll, so this polls again while one
-/// does not answer.
+/// Checks that `master` still exists when [`check_master_stays`] has finished watching, and that
+/// most Sentinels name it. Sentinels on a busy machine may miss a poll, so this polls again while
+/// one does not answer.
 async fn confirm_master(
     run: &SurvivalRun,
     initial_view: &HealthView,
@@ -436,7 +445,7 @@ declare!(the_master_stays: Lasts, IgnoresData);
 /// cluster: Raise `cluster-node-timeout` above the length of the fault.
 #[then(expr = "the master stays the same for {duration}")]
 async fn the_master_stays(world: &mut World, time: words::Duration) -> StepResult {
-    master_stays(world, time.0).await
+    check_master_stays(world, time.0).await
 }
 
 declare!(the_same_stays_master: IgnoresData);
@@ -447,7 +456,7 @@ declare!(the_same_stays_master: IgnoresData);
 #[then("the same Redis stays master for twice as long as a failover takes")]
 async fn the_same_stays_master(world: &mut World) -> StepResult {
     let duration = (sentinels::down_after_time(world).await? + ELECTION_OVERHEAD) * 2;
-    master_stays(world, duration).await
+    check_master_stays(world, duration).await
 }
 
 declare!(the_master_stands_still: InjectsFault);
@@ -481,7 +490,7 @@ declare!(every_sentinel_names_the_new_master: IgnoresData);
 #[then("every Sentinel names the new master")]
 async fn every_sentinel_names_the_new_master(world: &mut World) -> StepResult {
     let limit = failover_limit(world).await?;
-    let run = updated_run(world).await?;
+    let run = run_with_updated_records(world).await?;
     let old = old_master(&run)?;
 
     let wait = Until::within(limit).every(POLL_INTERVAL);
@@ -500,10 +509,10 @@ declare!(clients_write_again: IgnoresData);
 #[then("clients can write again within that time")]
 async fn clients_write_again(world: &mut World) -> StepResult {
     let limit = failover_limit(world).await?;
-    let run = updated_run(world).await?;
+    let run = run_with_updated_records(world).await?;
     await_clients_on_new_master(world, &run).await?;
     world
-        .outage_is_within(limit)
+        .check_outage_is_within(limit)
         .await
         .map_err(|failure| failure.pointing_to(world.stage.place_of_monitor()))
 }
@@ -512,7 +521,7 @@ async fn clients_write_again(world: &mut World) -> StepResult {
 /// missing.
 #[then("no write is lost except the last ones to the old master")]
 async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
-    let run = updated_run(world).await?;
+    let run = run_with_updated_records(world).await?;
     await_clients_on_new_master(world, &run).await?;
     let (ledger, comparison) = world.read_back(&run).await?;
     let old_run_ids = old_master_run_ids(&run);
@@ -531,7 +540,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
         return Err(diagnose::lost_writes_failure(world, &run, message).await.titled(&title));
     }
 
-    let (lost_before_fault, _longest_loss_ms) = run.observation.borrow().loss();
+    let (lost_before_fault, _longest_loss_ms) = run.observation.borrow().lost_count_and_period_ms();
     if lost_before_fault > 0 {
         let title =
             format!("{lost_before_fault} writes are lost that the replicas had before the fault");
@@ -620,8 +629,8 @@ declare!(the_old_master_comes_back: ChecksWrites);
 /// must not be master in between.
 #[then("the old master rejoins as a replica and has every acknowledged write")]
 async fn the_old_master_comes_back(world: &mut World) -> StepResult {
-    let is_cluster =
-        updated_run(world).await?.observation.borrow().topology == RedisTopology::Cluster;
+    let is_cluster = run_with_updated_records(world).await?.observation.borrow().topology
+        == RedisTopology::Cluster;
     if is_cluster {
         return Box::pin(await_rejoin_of_shard(world)).await;
     }
@@ -663,7 +672,7 @@ async fn await_rejoin_of_shard(world: &mut World) -> StepResult {
         return Err(Failure::skipped(Premise::Failover.reason()));
     };
 
-    let wait = Until::within(world.stage.start_limit()?).every(REJOIN_POLL_INTERVAL);
+    let wait = Until::within(world.stage.start_timeout()?).every(REJOIN_POLL_INTERVAL);
     let goal = format!("{} to follow the new master", old.pod);
     await_view(&run, wait, &goal, |view| has_caught_up(view, &old.pod, new_master)).await?;
     world.stage.note(format!("{} follows again", old.pod));
@@ -694,7 +703,7 @@ async fn each_pod_is_deleted(world: &mut World) -> StepResult {
         let delete = async |run: &SurvivalRun| delete_pod(run, &instance.name).await;
         world.inject_with(Some(RedisFaultKind::Delete.event()), delete).await?;
         let timeout = None;
-        world.redis_becomes_ready(timeout).await?;
+        world.await_redis_ready(timeout).await?;
     }
     Ok(())
 }
@@ -716,7 +725,7 @@ pub(super) fn max_unreplicated_time(run: &SurvivalRun) -> Duration {
 
 /// Stops observing the roles of the servers, and returns which of them was master when.
 pub(super) async fn roles_over_time(run: &SurvivalRun) -> StepResult<Observation> {
-    run.stop_observing().await?.ok_or_else(|| {
+    run.stop_recording_roles().await?.ok_or_else(|| {
         Failure::broken("no earlier step injected a fault into a set with Sentinels")
     })
 }

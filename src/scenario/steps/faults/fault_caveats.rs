@@ -35,7 +35,7 @@ pub(in crate::scenario::steps) fn add_caveat(
     summary: &str,
     reason: impl Into<String>,
 ) {
-    world.stage.assumed.add(Assumption::new(
+    world.stage.assumptions.add(Assumption::new(
         AssumptionKind::Caveat,
         VerdictEffect::Helps,
         summary,
@@ -56,7 +56,7 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
     if let Some(reason) = unfinished_rollout(world).await? {
         add_caveat(world, "before the end of the rollout", reason);
     } else if may_have_meant_restart(world) {
-        if world.fault.records.values().any(FaultRecord::has_hit_anything) {
+        if world.fault_timeline.records.values().any(FaultRecord::has_hit_anything) {
             qualify_spared_pods(world).await?;
         } else {
             let first_step = 0;
@@ -64,7 +64,7 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
         }
     }
 
-    if world.fault.has_read_stale_replica {
+    if world.fault_timeline.has_read_stale_replica {
         let reason = "a replica answered before it had the data of its master; first wait with: \
                       Then Redis recovers within 60 seconds";
         add_caveat(world, "before the replicas synchronised", reason);
@@ -87,7 +87,7 @@ fn may_have_meant_restart(world: &World) -> bool {
     let case = &world.stage.case;
     let is_backup =
         case.scenario.steps.last().is_some_and(|step| Property::ChecksBackup.applies_to(step));
-    world.fault.has_operation_before(world.step) && !is_backup && !case.is_built_in()
+    world.fault_timeline.has_operation_before(world.step_index) && !is_backup && !case.is_built_in()
 }
 
 /// Adds a caveat if a new pod found the data only because the scheduler chose the node of the old
@@ -101,7 +101,7 @@ fn qualify_same_node(world: &mut World) -> StepResult {
         return Ok(());
     }
 
-    let manifests = world.stage.written()?;
+    let manifests = world.stage.written_manifests()?;
     if !manifests.get(&run.plan.redis.server.id.workload).is_some_and(is_pinned_to_node) {
         let reason = "the pod stays on its node; on another node it would start without the data, \
                       which is on a hostPath";
@@ -153,19 +153,25 @@ fn is_pinned_to_node(object: &Object) -> bool {
 /// Adds a caveat for each workload whose old pods outlived an operation that may have been meant to
 /// replace them.
 async fn qualify_spared_pods(world: &mut World) -> StepResult {
-    let spared: Vec<ObjectKey> =
-        world.fault.requests.keys().filter(|key| world.fault.has_spared(key)).cloned().collect();
+    let spared: Vec<ObjectKey> = world
+        .fault_timeline
+        .request_steps
+        .keys()
+        .filter(|key| world.fault_timeline.has_spared(key))
+        .cloned()
+        .collect();
     let first_step = 0;
     for workload in &spared {
-        let again = if world.fault.has_ended_since(workload, first_step) { " again" } else { "" };
+        let again =
+            if world.fault_timeline.has_ended_since(workload, first_step) { " again" } else { "" };
         let reason = format!("{workload} answered from the pods that it had before");
         add_caveat(world, &format!("{} did not restart{again}", workload.name), reason);
     }
 
     let target = world.stage.target().await?;
     let mut partly_updated = BTreeSet::new();
-    for record in world.fault.records.values().filter(|record| record.is_operation) {
-        partly_updated.extend(record.pods.held_back(target.as_ref()).await?);
+    for record in world.fault_timeline.records.values().filter(|record| record.is_operation) {
+        partly_updated.extend(record.pods.partly_updated_workloads(target.as_ref()).await?);
     }
     for workload in partly_updated.iter().filter(|workload| !spared.contains(workload)) {
         let reason = format!(
@@ -180,20 +186,25 @@ async fn qualify_spared_pods(world: &mut World) -> StepResult {
 /// readiness has outlasted those steps proves little then.
 pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(world: &mut World, step: usize) {
     // A restore needs no restart.
-    if world.grounds.data_was_deleted {
+    if world.premises.data_was_deleted {
         return;
     }
 
-    if world.fault.has_hit_redis_since(step) {
+    if world.fault_timeline.has_hit_redis_since(step) {
         // The fault that hit Redis was checked before a later operation, which had no effect.
-        if world.fault.awaiting_recovery().is_none() {
+        if world.fault_timeline.awaiting_recovery().is_none() {
             add_caveat(
                 world,
                 "Redis did not restart again",
                 "the commands since the check of the last fault ended no Redis",
             );
         }
-    } else if world.fault.records.range(step..).any(|(_, record)| record.has_hit_anything()) {
+    } else if world
+        .fault_timeline
+        .records
+        .range(step..)
+        .any(|(_, record)| record.has_hit_anything())
+    {
         add_caveat(
             world,
             "Redis did not restart",
@@ -243,7 +254,7 @@ fn relies_on_page_cache(run: &SurvivalRun) -> bool {
 /// Adds a caveat to a check that all writes are lost, if a snapshot would have kept older writes.
 pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
     let Some(run) = world.engine.run.clone() else { return };
-    if world.grounds.data_was_deleted {
+    if world.premises.data_was_deleted {
         return;
     }
 
@@ -283,7 +294,7 @@ pub(super) fn qualify_restart_without_policy(world: &mut World, run: &SurvivalRu
     let observation = run.observation.borrow();
     let Some(fault) = observation.faults.last() else { return Ok(()) };
     let was_started_on_purpose = !fault.stops.is_empty()
-        || world.fault.last_redis_record().is_some_and(|record| record.healed.is_some());
+        || world.fault_timeline.last_redis_record().is_some_and(|record| record.healed.is_some());
     let has_restarted = run
         .view()
         .redis()

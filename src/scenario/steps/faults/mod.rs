@@ -74,14 +74,14 @@ impl World {
         Box::pin(workers::watch_listeners(self)).await?;
         // The writes must be older than the loss that the scenario allows, or no check could fail.
         self.age_writes(&run).await?;
-        Box::pin(self.write_past_the_backup(&run)).await?;
+        Box::pin(self.start_clients_before_restore(&run)).await?;
         run.prepare_fault(similar_event).await?;
 
         self.record_faults(&run);
         record::keep_last_recovery(self, &run);
         if similar_event.is_some_and(|event| event.spec().graceful) {
             // The verdict now depends on how Redis behaves when it is asked to stop.
-            self.stage.assumed.touch(VerdictTopic::Stop);
+            self.stage.assumptions.mark_topic(VerdictTopic::Stop);
         }
         self.engine.is_after_event = false;
 
@@ -94,7 +94,7 @@ impl World {
     pub(super) async fn heal(&mut self) -> StepResult {
         let run = self.run().await?;
         record_fault_healing(self, "the fault is healed");
-        let has_stopped_applications = !self.fault.stopped.is_empty();
+        let has_stopped_applications = !self.fault_timeline.stopped_applications.is_empty();
         if !has_stopped_applications || run.has_lasting_fault() {
             Box::pin(run.heal()).await?;
             run.tracker.borrow_mut().record_healing();
@@ -115,15 +115,15 @@ pub(super) async fn inject_fault(
     if kind == RedisFaultKind::Stop {
         // The built-in scenarios expect that the pod stays away. A user's scenario may be about the
         // operator that replaces it.
-        if is_built_in && world.stage.redis_object()?.made_for().is_some() {
+        if is_built_in && world.stage.redis_object()?.owning_custom_resource().is_some() {
             return Err(Failure::skipped(
                 "an operator would replace the stopped pod; test its failover with `verify PATH \
                  --event failover`",
             ));
         }
-        world.stage.assumed.touch(VerdictTopic::Stop);
+        world.stage.assumptions.mark_topic(VerdictTopic::Stop);
         // A Compose service that is stopped keeps its container.
-        if world.stage.redis()?.of_compose {
+        if world.stage.redis()?.is_from_compose {
             similar_kind = RedisFaultKind::Kill;
         }
     }
@@ -140,7 +140,7 @@ pub(super) async fn inject_fault(
             "was not tested: this cluster can only end the pod gracefully",
         );
     }
-    if outcome.outlived_grace {
+    if outcome.outlived_grace_period {
         world.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
     }
 
@@ -164,7 +164,7 @@ struct InjectionOutcome {
     /// They are Compose containers that their restart policy leaves stopped.
     stays_down: bool,
     /// SIGTERM did not stop them within the grace period.
-    outlived_grace: bool,
+    outlived_grace_period: bool,
     /// The fault was meant as a crash, but the target could only end the pods gracefully.
     was_graceful: bool,
 }
@@ -193,7 +193,7 @@ async fn hit_victims(
     // `update_fault` only reads the record of the latest fault here.
     Ok(InjectionOutcome {
         stays_down,
-        outlived_grace: run.update_fault(|fault| fault.outlived_grace),
+        outlived_grace_period: run.update_fault(|fault| fault.outlived_grace),
         was_graceful: run.update_fault(|fault| fault.was_graceful),
     })
 }
@@ -210,12 +210,15 @@ fn set_recovery_limit(
     // The report counts time on the scenario's own clock.
     let from = world.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
     let span = Span { from, until: from + limit };
-    world.fault.limit = Some(Limit { span, by: source.to_owned(), place });
+    world.fault_timeline.recovery_limit = Some(Limit { span, by: source.to_owned(), place });
 }
 
 /// Returns when the last fault took effect or was healed. Fails if there was no fault.
 fn fault_began(world: &World) -> StepResult<Instant> {
-    world.fault.began().ok_or_else(|| Failure::broken("no earlier step injected a fault"))
+    world
+        .fault_timeline
+        .last_fault_or_healing()
+        .ok_or_else(|| Failure::broken("no earlier step injected a fault"))
 }
 
 declare!(a_victim_is_hit: InjectsFault);
@@ -250,8 +253,8 @@ declare!(redis_comes_back_empty: InjectsFault);
 /// run on an existing cluster.
 #[when("Redis comes back empty")]
 async fn redis_comes_back_empty(world: &mut World) -> StepResult {
-    world.grounds.data_was_deleted = true;
-    world.grounds.files_were_deleted = true;
+    world.premises.data_was_deleted = true;
+    world.premises.files_were_deleted = true;
     let similar_event = None;
     world.inject_with(similar_event, async |run| Ok(Box::pin(run.restart_empty()).await?)).await
 }

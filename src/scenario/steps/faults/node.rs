@@ -57,7 +57,7 @@ async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> StepRe
 
 fn require_evictable_pods(world: &World) -> StepResult {
     let redis = world.stage.redis()?;
-    if redis.workload.kind == "DaemonSet" || redis.of_compose {
+    if redis.workload.kind == "DaemonSet" || redis.is_from_compose {
         return Err(Failure::skipped("a drain evicts neither a DaemonSet nor a Compose service"));
     }
     Ok(())
@@ -78,7 +78,7 @@ async fn the_replacement_is_pending(world: &mut World) -> StepResult {
             "{} keeps its data on no volume that outlives the pod, so no volume holds up a new pod",
             old_redis.pod
         );
-        return Err(volume_not_bound(&redis, &message));
+        return Err(volume_not_bound_failure(&redis, &message));
     }
 
     let toleration = fault::unreachable_toleration(&run.deployment.pod(&old_redis).json);
@@ -119,13 +119,13 @@ async fn poll_replacement(
                 "{} is ready on {}: its volume is not bound to the node that it had",
                 member.pod, member.node
             );
-            return Err(volume_not_bound(redis, &message));
+            return Err(volume_not_bound_failure(redis, &message));
         }
     }
     Ok(Look::NotYet(view.to_string()))
 }
 
-fn volume_not_bound(redis: &RedisUnderTest, message: &str) -> Failure {
+fn volume_not_bound_failure(redis: &RedisUnderTest, message: &str) -> Failure {
     Failure::violated_at(redis.role.data.place.clone(), message)
         .titled("the volume of Redis is not bound to its node")
 }
@@ -137,12 +137,12 @@ declare!(the_nodes_are_drained: InjectsFault, NeedsNodes, DisturbsCluster);
 async fn the_nodes_are_drained(world: &mut World) -> StepResult {
     require_evictable_pods(world)?;
     // A disruption budget may block a drain until the pod of the previous one is ready again.
-    let limit = world.stage.start_limit()?;
+    let limit = world.stage.start_timeout()?;
     let drain = async |run: &SurvivalRun| drain_each_node(run, limit).await;
     world.inject_with(Some(Event::NodeDrained), drain).await?;
 
     let timeout = None;
-    world.redis_becomes_ready(timeout).await?;
+    world.await_redis_ready(timeout).await?;
     sentinels::await_settled(world).await.map(drop)
 }
 

@@ -15,14 +15,14 @@ use crate::{
     },
     manifest::{
         Object, ObjectKey, Place, Quantity, json,
-        selector::{is_spread, spreading_terms},
+        selector::{spreading_terms, spreads_its_pods},
     },
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World, caveat,
         stage::{
             ScenarioStage,
-            live::{is_terminating, last_event_of, pods_of, volume_at},
+            live::{is_terminating, last_event_of_pod, pods_of, volume_at},
             workload::RedisUnderTest,
         },
     },
@@ -47,7 +47,7 @@ const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// anti-affinity, so that it keeps Redis pods on different nodes.
 #[then("no two Redis run on the same node")]
 async fn no_two_on_the_same_node(world: &mut World) -> StepResult {
-    if world.stage.redis()?.of_compose {
+    if world.stage.redis()?.is_from_compose {
         return Err(Failure::skipped("Compose has no nodes: it runs all services on one machine"));
     }
 
@@ -111,7 +111,8 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> StepResult {
     let object = world.stage.redis_object()?;
     let redis = world.stage.redis()?;
     let place = world.stage.place_of_affinity();
-    let Some(mut pod_template) = object.at(&redis.template).filter(|pod| is_spread(pod)).cloned()
+    let Some(mut pod_template) =
+        object.at(&redis.template_pointer).filter(|pod| spreads_its_pods(pod)).cloned()
     else {
         return Err(
             Failure::violated("no anti-affinity rule selects the Redis pods").pointing_to(place)
@@ -121,7 +122,7 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> StepResult {
     // The pods are copies of one template, so the rule must select the template itself.
     let namespace = object.namespace();
     pod_template["metadata"]["namespace"] = namespace.into();
-    let manifests = world.stage.written()?;
+    let manifests = world.stage.written_manifests()?;
     match PodSeparation::requested_by(&manifests, &pod_template, &pod_template) {
         PodSeparation::Required | PodSeparation::Preference => {}
         by_node_label @ PodSeparation::NodeLabel(_) => add_separation_caveat(world, by_node_label),
@@ -166,7 +167,7 @@ async fn a_cluster_with_nodes(world: &mut World, count: u32) -> StepResult {
              {count} nodes are schedulable"
         );
         // `Helps` means that a pass may depend on the extra nodes, and that the report says so.
-        world.stage.assumed.add(Assumption::new(
+        world.stage.assumptions.add(Assumption::new(
             AssumptionKind::MoreNodes,
             VerdictEffect::Helps,
             format!("{node_count} nodes"),
@@ -197,7 +198,7 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> StepResult {
 
     // If nothing is applied yet, no pod has used the extra nodes, so the report need not name them.
     if world.stage.applied().is_err() {
-        world.stage.assumed.withdraw(AssumptionKind::MoreNodes);
+        world.stage.assumptions.withdraw(AssumptionKind::MoreNodes);
     }
     Ok(())
 }
@@ -282,7 +283,8 @@ async fn poll_pending(
     }
 
     let events = target.list("Event", Some(&redis.workload.namespace)).await?;
-    let last_events: Vec<String> = pending.iter().map(|pod| last_event_of(&events, pod)).collect();
+    let last_events: Vec<String> =
+        pending.iter().map(|pod| last_event_of_pod(&events, pod)).collect();
     for event in &last_events {
         if reasons.iter().any(|reason| event.contains(reason)) {
             return Ok(Look::Ready(event.clone()));
@@ -468,7 +470,7 @@ impl ScenarioStage {
     fn place_of_affinity(&self) -> Option<Place> {
         let object = self.redis_object().ok()?;
         let redis = self.redis().ok()?;
-        Some(object.place_of(&format!("{}/spec/affinity/podAntiAffinity", redis.template)))
+        Some(object.place_of(&format!("{}/spec/affinity/podAntiAffinity", redis.template_pointer)))
     }
 }
 
@@ -481,6 +483,6 @@ mod tests {
         let rule = serde_json::json!({ "podAffinityTerm": { "labelSelector": { "matchLabels": { "app": "redis" } } } });
         let affinity = serde_json::json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [rule] } });
         let pod = |app| serde_json::json!({ "metadata": { "labels": { "app": app } }, "spec": { "affinity": affinity } });
-        assert!(is_spread(&pod("redis")) && !is_spread(&pod("cache")));
+        assert!(spreads_its_pods(&pod("redis")) && !spreads_its_pods(&pod("cache")));
     }
 }

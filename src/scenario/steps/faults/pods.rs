@@ -31,13 +31,13 @@ struct WatchedWorkload {
     /// Its `metadata.generation` when the step began.
     generation: Value,
     /// The custom resource for which an operator runs the workload. `None` without an operator.
-    operator: Option<WatchedResource>,
+    custom_resource: Option<WatchedResource>,
     /// The pods that ran when the step began.
     old_pods: Vec<Value>,
     /// Whether a process of an old pod has ended since.
-    has_ended: bool,
+    has_lost_process: bool,
     /// The time of the last poll, if no pod was ready then.
-    unready_at: Option<Instant>,
+    last_unready_poll: Option<Instant>,
     /// The total time without a ready pod.
     unready_for: Duration,
 }
@@ -56,7 +56,7 @@ impl WatchedWorkload {
     /// Whether the workload's controller or its operator is going to delete a pod. This also notes
     /// when the operator's resource has changed.
     async fn is_outdated(&mut self, target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
-        if let Some(resource) = &mut self.operator
+        if let Some(resource) = &mut self.custom_resource
             && generation_of(target, &resource.key).await? != resource.generation
         {
             resource.changed_at.get_or_insert_with(Instant::now);
@@ -67,7 +67,8 @@ impl WatchedWorkload {
 
     /// Like [`Self::is_outdated`], given the live object of the workload.
     fn will_lose_pod(&self, live: &Value) -> bool {
-        let resource_changed_at = self.operator.as_ref().and_then(|resource| resource.changed_at);
+        let resource_changed_at =
+            self.custom_resource.as_ref().and_then(|resource| resource.changed_at);
         if live["metadata"]["generation"] == self.generation {
             // The operator may not have passed the change on yet.
             return resource_changed_at.is_some_and(|time| time.elapsed() < OPERATOR_DELAY);
@@ -107,9 +108,9 @@ impl PodWatch {
 
         for (key, workload) in &mut workloads {
             workload.generation = generation_of(target, key).await?;
-            if let Some(resource) = manifests.get(key).and_then(Object::made_for) {
+            if let Some(resource) = manifests.get(key).and_then(Object::owning_custom_resource) {
                 let generation = generation_of(target, &resource).await?;
-                workload.operator =
+                workload.custom_resource =
                     Some(WatchedResource { key: resource, generation, changed_at: None });
             }
         }
@@ -129,14 +130,15 @@ impl PodWatch {
         let pods = target.list("Pod", None).await?;
         let now = Instant::now();
         for (key, workload) in &mut self.0 {
-            workload.has_ended |= workload.old_pods.iter().any(|old_pod| has_ended(old_pod, &pods));
+            workload.has_lost_process |=
+                workload.old_pods.iter().any(|old_pod| has_ended(old_pod, &pods));
 
             let has_ready_pod = pods
                 .iter()
                 .any(|pod| pod_belongs_to(pod, key) && !is_terminating(pod) && holds(pod, "Ready"));
             if has_ready_pod {
-                workload.unready_at = None;
-            } else if let Some(previous_poll) = workload.unready_at.replace(now) {
+                workload.last_unready_poll = None;
+            } else if let Some(previous_poll) = workload.last_unready_poll.replace(now) {
                 workload.unready_for += now - previous_poll;
             }
         }
@@ -144,8 +146,8 @@ impl PodWatch {
     }
 
     /// Returns the workloads in which a process has ended.
-    pub(super) fn ended(&self) -> impl Iterator<Item = &ObjectKey> {
-        self.0.iter().filter(|(_, workload)| workload.has_ended).map(|(key, _)| key)
+    pub(super) fn with_ended_process(&self) -> impl Iterator<Item = &ObjectKey> {
+        self.0.iter().filter(|(_, workload)| workload.has_lost_process).map(|(key, _)| key)
     }
 
     /// Returns how long each workload had no ready pod, for those that lost a process or had no
@@ -153,14 +155,17 @@ impl PodWatch {
     pub(super) fn outages(&self) -> BTreeMap<ObjectKey, Duration> {
         self.0
             .iter()
-            .filter(|(_, workload)| workload.has_ended || workload.old_pods.is_empty())
+            .filter(|(_, workload)| workload.has_lost_process || workload.old_pods.is_empty())
             .map(|(key, workload)| (key.clone(), workload.unready_for))
             .collect()
     }
 
     /// Returns the workloads that the step changed, and whose controller leaves pods of the old
     /// version running.
-    pub(super) async fn held_back(&self, target: &dyn Target) -> StepResult<Vec<ObjectKey>> {
+    pub(super) async fn partly_updated_workloads(
+        &self,
+        target: &dyn Target,
+    ) -> StepResult<Vec<ObjectKey>> {
         let mut held_back = Vec::new();
         for (key, workload) in &self.0 {
             if !matches!(key.kind.as_str(), "Deployment" | "StatefulSet") {
@@ -176,7 +181,7 @@ impl PodWatch {
     }
 
     /// Polls, and returns the first rollout that the step has begun and that is not over.
-    pub(super) async fn rollout(
+    pub(super) async fn poll_unfinished_rollout(
         &mut self,
         target: &dyn Target,
     ) -> StepResult<Option<UnfinishedRollout>> {
@@ -325,8 +330,11 @@ mod tests {
         };
         let changed_at = changed_ago.map(|seconds| Instant::now() - Duration::from_secs(seconds));
         let operator = Some(WatchedResource { key, generation: json!(1), changed_at });
-        let watched =
-            WatchedWorkload { generation: json!(1), operator, ..WatchedWorkload::default() };
+        let watched = WatchedWorkload {
+            generation: json!(1),
+            custom_resource: operator,
+            ..WatchedWorkload::default()
+        };
 
         let status =
             json!({"observedGeneration": generation, "replicas": 3, "updatedReplicas": updated});

@@ -13,7 +13,9 @@ use crate::{
     manifest::{json::list, roles::ServicePort},
     scenario::steps::{
         Circumstance, Failure, Premise, StepResult, World,
-        faults::{fault_began, recovery::check_ready_within_limit_from, watch::updated_run},
+        faults::{
+            fault_began, recovery::check_ready_within_limit_from, watch::run_with_updated_records,
+        },
     },
     survival::{run::SurvivalRun, view::Member},
     targets::Target,
@@ -27,7 +29,7 @@ const MAX_PROBE_TIME: Duration = Duration::from_secs(15 * 60);
 /// The kubelet waits this long before it restarts a container that has crashed before.
 const RESTART_BACKOFF: Duration = Duration::from_secs(10);
 /// The least extra time that a probe gets beyond its own limit.
-const MIN_SLACK: Duration = Duration::from_secs(2);
+const MIN_MARGIN: Duration = Duration::from_secs(2);
 
 /// Whether the victim's container has been restarted or replaced.
 async fn has_restarted(run: &SurvivalRun, victim: &Member) -> StepResult<bool> {
@@ -43,7 +45,7 @@ async fn has_restarted(run: &SurvivalRun, victim: &Member) -> StepResult<bool> {
 }
 
 /// Whether the EndpointSlices of this Service have the address among their ready endpoints.
-fn serves(slices: &[Value], service: &str, address: &Value) -> bool {
+fn is_ready_endpoint(slices: &[Value], service: &str, address: &Value) -> bool {
     slices
         .iter()
         .filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == service)
@@ -92,9 +94,9 @@ fn detection_seconds(probe: &Value) -> u64 {
     initial_delay + period + time_per_attempt * failure_threshold + timeout
 }
 
-/// Adds a tenth, but at least [`MIN_SLACK`], because a busy machine may delay a probe.
-fn with_slack(limit: Duration) -> Duration {
-    limit + (limit / 10).max(MIN_SLACK)
+/// Adds a tenth, but at least [`MIN_MARGIN`], because a busy machine may delay a probe.
+fn with_margin(limit: Duration) -> Duration {
+    limit + (limit / 10).max(MIN_MARGIN)
 }
 
 /// The pod must leave the Service's ready endpoints in time. The limit follows from the fields of
@@ -133,7 +135,7 @@ async fn it_leaves_the_service(world: &mut World) -> StepResult {
     }
 
     let address = Value::from(victim.ip.as_str());
-    let timeout = with_slack(limit).saturating_sub(clock_start.elapsed());
+    let timeout = with_margin(limit).saturating_sub(clock_start.elapsed());
     let goal = format!("{address} to leave the Service {service}");
     let poll = async |target: &dyn Target| {
         poll_endpoints(target, &run, &victim, &address, namespace, service).await
@@ -161,7 +163,7 @@ async fn poll_endpoints(
     // of its liveness probe, whatever its readiness probe said.
     let was_restarted = has_restarted(run, victim).await?;
     let slices = target.list("EndpointSlice", Some(namespace)).await?;
-    if serves(&slices, service, address) {
+    if is_ready_endpoint(&slices, service, address) {
         return Ok(Look::NotYet(format!("{address} is still among the ready endpoints")));
     }
     if was_restarted {
@@ -235,7 +237,7 @@ async fn it_is_restarted(world: &mut World) -> StepResult {
     let may_fail_probe = is_frozen_or_isolated || refuses_writes;
     world.require_premise(Premise::AtLeastOne("frozen or isolated Redis"), may_fail_probe);
 
-    let timeout = with_slack(limit).saturating_sub(clock_start.elapsed());
+    let timeout = with_margin(limit).saturating_sub(clock_start.elapsed());
     Until::within(timeout)
         .on(run.target().changes())
         .met(format!("{} to be restarted", victim.pod), || poll_restart(&run, &victim))
@@ -274,9 +276,9 @@ async fn redis_was_not_restarted(world: &mut World) -> StepResult {
 async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
     world.require_earlier_change();
     let mut limit =
-        world.stage.start_limit()? + world.stage.redis_grace_period()? + RESTART_BACKOFF;
+        world.stage.start_timeout()? + world.stage.redis_grace_period()? + RESTART_BACKOFF;
     if world.engine.run.is_some() {
-        let run = updated_run(world).await?;
+        let run = run_with_updated_records(world).await?;
         let pods_hit = run.observation.borrow().faults.last().map_or(1, |fault| fault.pods.len());
         let are_sentinels = false;
         let redis_pods = run.expected_pods(are_sentinels);
@@ -285,7 +287,7 @@ async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
 
         // Only the liveness probe ends a fault that is not healed.
         if run.has_lasting_fault() {
-            limit += probe_limit(world, "livenessProbe")?.map(with_slack).unwrap_or_default();
+            limit += probe_limit(world, "livenessProbe")?.map(with_margin).unwrap_or_default();
         }
     }
     check_ready_within_limit_from(world, limit, "the probes and grace period of its manifests")
@@ -306,11 +308,11 @@ mod tests {
                 "endpoints": [{ "addresses": ["10.0.0.1"], "conditions": { "ready": ready } }],
             })
         };
-        assert!(serves(&[slice("redis", true)], "redis", &address));
+        assert!(is_ready_endpoint(&[slice("redis", true)], "redis", &address));
         assert!(
-            !serves(&[slice("redis", false)], "redis", &address)
-                && !serves(&[slice("other", true)], "redis", &address)
+            !is_ready_endpoint(&[slice("redis", false)], "redis", &address)
+                && !is_ready_endpoint(&[slice("other", true)], "redis", &address)
         );
-        assert!(!serves(&[], "redis", &address));
+        assert!(!is_ready_endpoint(&[], "redis", &address));
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     scenario::steps::World,
     survival::{
         observation::InjectedFault,
-        run::{SurvivalRun, tracker::Health},
+        run::{SurvivalRun, tracker::RecoveryTimes},
     },
     verdicts::history::{Contents, Event, EventKind, Limit},
 };
@@ -39,9 +39,9 @@ pub(super) struct FaultRecord {
     pub(super) began: Option<Instant>,
     /// When a step healed the fault.
     pub(super) healed: Option<Instant>,
-    pub(super) on_redis: RedisImpact,
+    pub(super) redis_impact: RedisImpact,
     /// The faults that the step injected before its last one.
-    pub(super) earlier: Vec<EarlierFault>,
+    pub(super) earlier_faults: Vec<EarlierFault>,
     /// Tracks the pods of all workloads from the start of the step.
     pub(super) pods: PodWatch,
     /// Whether no rollout that the step caused is left to wait for.
@@ -51,7 +51,7 @@ pub(super) struct FaultRecord {
     /// The index of the first `Then` step after the fault.
     pub(super) checked_by: Option<usize>,
     /// Whether a step has checked the recovery from the fault against a time limit.
-    pub(super) is_timed: bool,
+    pub(super) is_recovery_timed: bool,
 }
 
 /// A fault after which the same step injected another one.
@@ -60,7 +60,7 @@ pub(super) struct EarlierFault {
     pub(super) began: Instant,
     /// The health that polls showed until the next fault. It is empty if the step did not wait for
     /// a recovery.
-    pub(super) health: Health,
+    pub(super) health: RecoveryTimes,
 }
 
 /// The effect of a step on the Redis and Sentinels of the scenario.
@@ -82,8 +82,10 @@ impl FaultRecord {
 
     /// Whether the step hit Redis, injected a fault into an application, or ended any process.
     pub(super) fn has_hit_anything(&self) -> bool {
-        let hit_application = self.began.is_some() && self.on_redis == RedisImpact::None;
-        self.on_redis == RedisImpact::Hit || hit_application || self.pods.ended().next().is_some()
+        let hit_application = self.began.is_some() && self.redis_impact == RedisImpact::None;
+        self.redis_impact == RedisImpact::Hit
+            || hit_application
+            || self.pods.with_ended_process().next().is_some()
     }
 }
 
@@ -95,17 +97,17 @@ pub(crate) struct FaultTimeline {
     /// Each fault, each healing and each recovery, in order, for reports.
     pub(in crate::scenario::steps) events: Vec<Event>,
     /// How long recovery from the last fault may take.
-    pub(in crate::scenario::steps) limit: Option<Limit>,
+    pub(in crate::scenario::steps) recovery_limit: Option<Limit>,
     /// The items that applications had before the faults and after them, for reports.
-    pub(in crate::scenario::steps) contents: Vec<Contents>,
+    pub(in crate::scenario::steps) application_contents: Vec<Contents>,
     /// The pod that a step has accepted as the new master since the last fault.
-    pub(super) promoted: Option<String>,
+    pub(super) accepted_new_master: Option<String>,
     /// How many of the run's faults have been added to `events` so far.
     recorded_faults: usize,
     /// The applications that are stopped, each with the replicas that it had.
-    pub(in crate::scenario::steps) stopped: BTreeMap<ObjectKey, u64>,
+    pub(in crate::scenario::steps) stopped_applications: BTreeMap<ObjectKey, u64>,
     /// The steps that sent a request to each workload.
-    pub(in crate::scenario::steps) requests: BTreeMap<ObjectKey, BTreeSet<usize>>,
+    pub(in crate::scenario::steps) request_steps: BTreeMap<ObjectKey, BTreeSet<usize>>,
     /// Whether the last request to the replicas came before they had synchronised with a master
     /// that was hit.
     pub(in crate::scenario::steps) has_read_stale_replica: bool,
@@ -120,7 +122,7 @@ pub(crate) struct FaultTimeline {
 impl FaultTimeline {
     /// Returns when the last fault took effect or was healed. Without a fault, returns when the
     /// last operation was run.
-    pub(crate) fn began(&self) -> Option<Instant> {
+    pub(crate) fn last_fault_or_healing(&self) -> Option<Instant> {
         let last_fault = self.records.values().filter_map(FaultRecord::recovery_start).max();
         last_fault.or_else(|| self.records.values().rfind(|record| record.is_operation)?.acted)
     }
@@ -166,14 +168,14 @@ impl FaultTimeline {
 
     /// Whether a fault of this step or a later one has hit Redis.
     pub(in crate::scenario::steps) fn has_hit_redis_since(&self, step: usize) -> bool {
-        self.records.range(step..).any(|(_, record)| record.on_redis == RedisImpact::Hit)
+        self.records.range(step..).any(|(_, record)| record.redis_impact == RedisImpact::Hit)
     }
 
     /// Whether an operation has left the workload's processes running, so that the same processes
     /// answered requests before and after it. Only the last fault or operation before the
     /// workload's last request counts.
     pub(super) fn has_spared(&self, workload: &ObjectKey) -> bool {
-        let Some(request_steps) = self.requests.get(workload) else { return false };
+        let Some(request_steps) = self.request_steps.get(workload) else { return false };
         let Some(last_request_step) = request_steps.last() else { return false };
         let mut earlier_records = self.records.range(..last_request_step);
         let Some((step, record)) =
@@ -192,13 +194,13 @@ impl FaultTimeline {
     pub(super) fn has_ended_since(&self, workload: &ObjectKey, step: usize) -> bool {
         self.records
             .range(step..)
-            .flat_map(|(_, record)| record.pods.ended())
+            .flat_map(|(_, record)| record.pods.with_ended_process())
             .any(|ended| ended == workload)
     }
 
     /// Returns the record of the last step that had any effect on Redis.
     pub(super) fn last_redis_record(&mut self) -> Option<&mut FaultRecord> {
-        self.records.values_mut().rfind(|record| record.on_redis != RedisImpact::None)
+        self.records.values_mut().rfind(|record| record.redis_impact != RedisImpact::None)
     }
 
     /// Returns the fault that a check of recovery is about.
@@ -220,7 +222,7 @@ impl FaultTimeline {
 
 /// Returns the record of the current step, and creates it if needed.
 pub(super) fn current(world: &mut World) -> &mut FaultRecord {
-    world.fault.records.entry(world.step).or_default()
+    world.fault_timeline.records.entry(world.step_index).or_default()
 }
 
 impl World {
@@ -228,40 +230,40 @@ impl World {
     pub(in crate::scenario::steps) fn record_faults(&mut self, run: &SurvivalRun) {
         let observation = run.observation.borrow();
         let already_recorded =
-            std::mem::replace(&mut self.fault.recorded_faults, observation.faults.len());
+            std::mem::replace(&mut self.fault_timeline.recorded_faults, observation.faults.len());
         let new_faults = observation.faults.get(already_recorded..).unwrap_or_default();
         for fault in new_faults {
             add_event(self, EventKind::Fault, &fault.what, fault_age(run, fault));
-            self.fault.promoted = None;
+            self.fault_timeline.accepted_new_master = None;
         }
 
         // Each assumption is a way in which the faults so far have differed from real ones.
-        self.stage.assumed.extend(run.dns_lookup_assumption());
-        self.stage.assumed.extend(run.reboot_address_assumption());
-        self.stage.assumed.extend(run.down_address_assumption());
-        self.stage.assumed.extend(run.unfinished_setup_assumption());
+        self.stage.assumptions.extend(run.dns_lookup_assumption());
+        self.stage.assumptions.extend(run.reboot_address_assumption());
+        self.stage.assumptions.extend(run.down_address_assumption());
+        self.stage.assumptions.extend(run.unfinished_setup_assumption());
 
         // The tracker may have seen an injection, the effect of an operation, and a healing.
         let mut tracker = run.tracker.borrow_mut();
-        if let Some(began) = tracker.injected.take() {
+        if let Some(began) = tracker.injected_at.take() {
             record_injection(current(self), run, began, new_faults);
         }
         if let Some((step, effect)) = tracker.watched_fault()
             && effect.began.is_some()
         {
-            let record = self.fault.records.entry(step).or_default();
+            let record = self.fault_timeline.records.entry(step).or_default();
             record.began = effect.began;
-            record.on_redis =
+            record.redis_impact =
                 if effect.pods.is_empty() { RedisImpact::Disturbed } else { RedisImpact::Hit };
         }
-        if let Some(healed) = tracker.health.healed.take() {
+        if let Some(healed) = tracker.recovery_times.healed_at.take() {
             record_healing_of_redis(self, healed);
         }
     }
 
     /// Adds the recovery of Redis to the events, if there was a fault.
     pub(in crate::scenario::steps) fn record_redis_recovery(&mut self) {
-        if self.fault.began().is_some() {
+        if self.fault_timeline.last_fault_or_healing().is_some() {
             add_event(self, EventKind::Ready, "Redis is ready again", Duration::ZERO);
         }
     }
@@ -275,10 +277,10 @@ fn record_injection(
     faults: &[InjectedFault],
 ) {
     record.began = Some(began);
-    record.on_redis = RedisImpact::Hit;
+    record.redis_impact = RedisImpact::Hit;
     for earlier in faults.iter().rev().skip(1) {
         if let Some(began) = Instant::now().checked_sub(fault_age(run, earlier)) {
-            record.earlier.push(EarlierFault { began, health: Health::default() });
+            record.earlier_faults.push(EarlierFault { began, health: RecoveryTimes::default() });
         }
     }
 }
@@ -298,7 +300,9 @@ pub(super) fn update(world: &mut World) {
 pub(super) fn keep_last_recovery(world: &mut World, run: &SurvivalRun) {
     let record = current(world);
     if let Some(began) = record.recovery_start() {
-        record.earlier.push(EarlierFault { began, health: run.tracker.borrow().health });
+        record
+            .earlier_faults
+            .push(EarlierFault { began, health: run.tracker.borrow().recovery_times });
     }
 }
 
@@ -308,23 +312,23 @@ pub(super) fn record_failover(world: &mut World, run: &SurvivalRun, began: Insta
 
     let mut tracker = run.tracker.borrow_mut();
     if let Some((step, _)) = tracker.watched_fault() {
-        let record = world.fault.records.entry(step).or_default();
+        let record = world.fault_timeline.records.entry(step).or_default();
         record.began.get_or_insert(began);
-        record.on_redis = RedisImpact::Hit;
+        record.redis_impact = RedisImpact::Hit;
     }
     tracker.forget_action();
 
-    if let Some(record) = world.fault.last_redis_record() {
-        record.is_timed = true;
+    if let Some(record) = world.fault_timeline.last_redis_record() {
+        record.is_recovery_timed = true;
     }
 }
 
 /// Records that the current step lets Redis come back. Its recovery counts from `healed`.
 pub(crate) fn record_healing_of_redis(world: &mut World, healed: Instant) {
     current(world).is_healing = true;
-    if let Some(record) = world.fault.last_redis_record() {
+    if let Some(record) = world.fault_timeline.last_redis_record() {
         record.healed = Some(healed);
-        record.is_timed = false;
+        record.is_recovery_timed = false;
         record.checked_by = None;
     }
 }
@@ -351,11 +355,11 @@ pub(crate) fn record_item(
     name: &str,
     is_kept: bool,
 ) {
-    if world.fault.events.is_empty() {
+    if world.fault_timeline.events.is_empty() {
         return;
     }
 
-    let holders = &mut world.fault.contents;
+    let holders = &mut world.fault_timeline.application_contents;
     let index = match holders.iter().position(|contents| contents.holder == holder) {
         Some(index) => index,
         None => {
@@ -381,7 +385,7 @@ pub(crate) fn record_item(
 /// ago the event happened.
 fn add_event(world: &mut World, kind: EventKind, description: &str, age: Duration) {
     let at = world.stage.evidence().clock().elapsed().saturating_sub(age);
-    world.fault.events.push(Event { at, kind, what: description.to_owned() });
+    world.fault_timeline.events.push(Event { at, kind, what: description.to_owned() });
 
     let label = match kind {
         EventKind::Fault => "fault",

@@ -13,7 +13,7 @@ use super::{
     failover::max_unreplicated_time,
     fault_caveats,
     record::{EarlierFault, FaultRecord, RedisImpact},
-    watch::updated_run,
+    watch::run_with_updated_records,
 };
 use crate::{
     manifest::ObjectKey,
@@ -25,7 +25,7 @@ use crate::{
     survival::{
         effect::Recovery,
         observation::SettledState,
-        run::{SurvivalRun, WaitGoal, tracker::Health},
+        run::{SurvivalRun, WaitGoal, tracker::RecoveryTimes},
     },
 };
 use cucumber::then;
@@ -42,8 +42,8 @@ const POLL_GAP: Duration = Duration::from_secs(2);
 /// Notes that a step checks the recovery from the last fault against a limit, and returns the
 /// moment from which that recovery counts. Returns `None` if no fault awaits such a check.
 fn start_clock(world: &mut World) -> Option<Instant> {
-    let record = world.fault.awaiting_recovery()?;
-    record.is_timed = true;
+    let record = world.fault_timeline.awaiting_recovery()?;
+    record.is_recovery_timed = true;
     record.recovery_start()
 }
 
@@ -56,14 +56,14 @@ fn time_left(recovery: Recovery, began: Instant, limit: Duration) -> Duration {
 
 /// Returns how long the recovery took. Fails unless polls show that it was in time. `problem`
 /// begins the message, such as `Redis was not ready`.
-fn time_taken(
+fn check_recovery_time(
     recovery: Recovery,
     began: Instant,
     limit: Duration,
     problem: &str,
 ) -> StepResult<Duration> {
     let at_most = recovery.held_since.unwrap_or_else(Instant::now).saturating_duration_since(began);
-    let at_least = recovery.missed_at.unwrap_or(began).saturating_duration_since(began);
+    let at_least = recovery.last_failing_poll.unwrap_or(began).saturating_duration_since(began);
     if at_most <= limit {
         return Ok(at_most);
     }
@@ -84,22 +84,23 @@ fn time_taken(
 
 /// Checks the recovery from each earlier fault of the same step against the limit. Adds a caveat if
 /// one may have exceeded it unseen.
-fn time_earlier_faults(
+fn check_earlier_recoveries(
     world: &mut World,
-    select_recovery: fn(&Health) -> Recovery,
+    select_recovery: fn(&RecoveryTimes) -> Recovery,
     limit: Duration,
     problem: &str,
 ) -> StepResult {
-    let Some(record) = world.fault.awaiting_recovery() else { return Ok(()) };
+    let Some(record) = world.fault_timeline.awaiting_recovery() else { return Ok(()) };
     let last_fault_at = record.recovery_start().unwrap_or_else(Instant::now);
-    for EarlierFault { began, health } in record.earlier.clone() {
+    for EarlierFault { began, health } in record.earlier_faults.clone() {
         let recovery = select_recovery(&health);
         let deadline = began + limit;
-        let was_seen_late = recovery.missed_at.is_some_and(|missed_at| missed_at > deadline);
+        let was_seen_late =
+            recovery.last_failing_poll.is_some_and(|missed_at| missed_at > deadline);
         if recovery.held_since.is_some() || was_seen_late {
             // A recovery that no poll saw took at least until the last poll that missed it.
-            let held_since = recovery.held_since.or(recovery.missed_at);
-            time_taken(Recovery { held_since, ..recovery }, began, limit, problem)?;
+            let held_since = recovery.held_since.or(recovery.last_failing_poll);
+            check_recovery_time(Recovery { held_since, ..recovery }, began, limit, problem)?;
         } else if last_fault_at > deadline {
             let reason =
                 "the step injected several faults, and did not wait for this recovery from each";
@@ -111,16 +112,16 @@ fn time_earlier_faults(
 
 /// Whether polls have shown more than a busy machine causes: a process that ended, a new role, or a
 /// problem that outlasted one poll.
-fn is_evident(impact: RedisImpact, recovery: Recovery) -> bool {
-    impact == RedisImpact::Hit || !recovery.missed_for.is_zero()
+fn is_fault_evident(impact: RedisImpact, recovery: Recovery) -> bool {
+    impact == RedisImpact::Hit || !recovery.failed_at_least.is_zero()
 }
 
 /// Adds a caveat if the fault has shown no more effect than a busy machine could have caused.
 fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
     world.record_faults(run);
-    let recovered = run.tracker.borrow().health.recovered;
-    let Some(record) = world.fault.awaiting_recovery() else { return };
-    if !is_evident(record.on_redis, recovered) {
+    let recovered = run.tracker.borrow().recovery_times.recovered;
+    let Some(record) = world.fault_timeline.awaiting_recovery() else { return };
+    if !is_fault_evident(record.redis_impact, recovered) {
         fault_caveats::add_caveat(
             world,
             "nothing restarted",
@@ -145,27 +146,27 @@ pub(super) async fn check_ready_within_limit_from(
     source: &str,
 ) -> StepResult {
     if world.engine.run.is_none() {
-        return world.redis_becomes_ready(Some(limit)).await;
+        return world.await_redis_ready(Some(limit)).await;
     }
-    let ready_so_far = updated_run(world).await?.tracker.borrow().health.ready;
+    let ready_so_far = run_with_updated_records(world).await?.tracker.borrow().recovery_times.ready;
     let Some(began) = start_clock(world) else {
-        if world.fault.has_operation_before(world.step) {
+        if world.fault_timeline.has_operation_before(world.step_index) {
             let first_step = 0;
             fault_caveats::qualify_unless_redis_was_hit(world, first_step);
         }
-        return world.redis_becomes_ready(Some(limit)).await;
+        return world.await_redis_ready(Some(limit)).await;
     };
 
     let place = None;
     set_recovery_limit(world, began, limit, source, place);
-    world.redis_becomes_ready(Some(time_left(ready_so_far, began, limit))).await?;
+    world.await_redis_ready(Some(time_left(ready_so_far, began, limit))).await?;
 
     let run = world.run().await?;
-    let ready = run.tracker.borrow().health.ready;
+    let ready = run.tracker.borrow().recovery_times.ready;
     let problem = "Redis was not ready";
-    let recovery_time = time_taken(ready, began, limit, problem)
+    let recovery_time = check_recovery_time(ready, began, limit, problem)
         .map_err(|failure| unless_stalled(&run, failure))?;
-    time_earlier_faults(world, |health| health.ready, limit, problem)
+    check_earlier_recoveries(world, |health| health.ready, limit, problem)
         .map_err(|failure| unless_stalled(&run, failure))?;
 
     qualify_unless_fault_is_evident(world, &run);
@@ -192,7 +193,7 @@ pub(in crate::scenario::steps) async fn await_delayed_refusal(
     world: &mut World,
     run: &SurvivalRun,
 ) -> StepResult {
-    let Some(record) = world.fault.last_redis_record() else { return Ok(()) };
+    let Some(record) = world.fault_timeline.last_redis_record() else { return Ok(()) };
     let Some(began) = record.began else { return Ok(()) };
     if run.has_lasting_fault() && may_lack_replicas(run) {
         run.poll_for(max_unreplicated_time(run).saturating_sub(began.elapsed())).await?;
@@ -230,8 +231,8 @@ declare!(redis_recovers: ChecksRecovery, IgnoresData);
 #[then(expr = "Redis recovers within {duration}")]
 async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult {
     let limit = limit.0;
-    let run = updated_run(world).await?;
-    if !world.fault.has_acted_before(world.step) {
+    let run = run_with_updated_records(world).await?;
+    if !world.fault_timeline.has_acted_before(world.step_index) {
         return Err(Failure::broken("no earlier step injected a fault"));
     }
 
@@ -255,10 +256,10 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
         return Err(failure);
     }
 
-    let recovery_time = time_taken(recovery_of(&run), began, limit, problem)
+    let recovery_time = check_recovery_time(recovery_of(&run), began, limit, problem)
         .map_err(|late| unless_stalled(&run, late))?;
     if !run.has_lasting_fault() {
-        time_earlier_faults(world, |health| health.recovered, limit, problem)
+        check_earlier_recoveries(world, |health| health.recovered, limit, problem)
             .map_err(|late| unless_stalled(&run, late))?;
         world.await_service_answer(&run, limit.saturating_sub(began.elapsed())).await?;
     }
@@ -273,7 +274,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
 /// Returns what polls have seen of the recovery. During a lasting fault, a master that accepts
 /// writes is enough.
 fn recovery_of(run: &SurvivalRun) -> Recovery {
-    let health = run.tracker.borrow().health;
+    let health = run.tracker.borrow().recovery_times;
     if run.has_lasting_fault() { health.writable } else { health.recovered }
 }
 
@@ -307,7 +308,7 @@ impl Downtime {
     /// Returns the outages since the last fault or healing. It leaves out an outage that still
     /// lasts, and an outage of the master that a step has already checked against a limit.
     pub(in crate::scenario::steps) fn from_last_fault(world: &World) -> Self {
-        let records = &world.fault.records;
+        let records = &world.fault_timeline.records;
         let Some((step, record)) = records.iter().rfind(|(_, record)| is_fault_or_healing(record))
         else {
             return Self::default();
@@ -315,20 +316,22 @@ impl Downtime {
 
         let mut downtime =
             Self { step: *step, workloads: record.pods.outages(), ..Self::default() };
-        downtime.workloads.retain(|key, _| !world.fault.stopped.contains_key(key));
+        downtime
+            .workloads
+            .retain(|key, _| !world.fault_timeline.stopped_applications.contains_key(key));
         let Some(run) = &world.engine.run else { return downtime };
         for server in &run.deployment.servers {
             downtime.workloads.remove(&server.role.id.workload);
         }
 
-        let concerns_redis = record.on_redis != RedisImpact::None || record.is_healing;
+        let concerns_redis = record.redis_impact != RedisImpact::None || record.is_healing;
         let last_redis_fault =
-            records.values().rfind(|record| record.on_redis != RedisImpact::None);
-        let is_untimed = last_redis_fault.is_some_and(|record| !record.is_timed);
+            records.values().rfind(|record| record.redis_impact != RedisImpact::None);
+        let is_untimed = last_redis_fault.is_some_and(|record| !record.is_recovery_timed);
         if concerns_redis && !run.has_lasting_fault() && is_untimed {
-            let reachable = run.tracker.borrow().health.reachable;
-            downtime.master = reachable.missed_for;
-            downtime.master_at_most = reachable.missed_at_most;
+            let reachable = run.tracker.borrow().recovery_times.reachable;
+            downtime.master = reachable.failed_at_least;
+            downtime.master_at_most = reachable.failed_at_most;
         }
         downtime
     }
@@ -357,11 +360,11 @@ mod tests {
         #[case] expected: bool,
     ) {
         let recovery = Recovery {
-            missed_at: Some(Instant::now()),
-            missed_for: Duration::from_secs(missed_for),
+            last_failing_poll: Some(Instant::now()),
+            failed_at_least: Duration::from_secs(missed_for),
             ..Recovery::default()
         };
-        assert_eq!(is_evident(impact, recovery), expected);
+        assert_eq!(is_fault_evident(impact, recovery), expected);
     }
 
     #[rstest::rstest]
@@ -377,8 +380,8 @@ mod tests {
         let began = Instant::now();
         let at = |seconds| Some(began + Duration::from_secs(seconds));
         let recovery =
-            Recovery { missed_at: at(missed), held_since: at(held), ..Recovery::default() };
-        let verdict = match time_taken(recovery, began, Duration::from_secs(5), "late") {
+            Recovery { last_failing_poll: at(missed), held_since: at(held), ..Recovery::default() };
+        let verdict = match check_recovery_time(recovery, began, Duration::from_secs(5), "late") {
             Ok(_) => Some(true),
             Err(failure) => failure.is_violation().then_some(false),
         };

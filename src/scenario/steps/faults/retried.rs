@@ -46,15 +46,19 @@ impl ServiceWithoutPolicy {
 /// Records how often each running application has crashed. It is called before each step. Once a
 /// fault has begun, it only adds the pods that are new.
 pub(super) async fn record_crash_counts(world: &mut World) {
-    if world.fault.began().is_none() {
-        world.fault.crashes_before.clear();
+    if world.fault_timeline.last_fault_or_healing().is_none() {
+        world.fault_timeline.crashes_before.clear();
     }
 
     // An error is ignored here: if the cluster does not answer, the step itself reports that.
     let applications = services_without_policy(&world.stage).await.unwrap_or_default();
     for application in &applications {
         for uid in &application.running_pods {
-            world.fault.crashes_before.entry(uid.clone()).or_insert(application.crash_count(uid));
+            world
+                .fault_timeline
+                .crashes_before
+                .entry(uid.clone())
+                .or_insert(application.crash_count(uid));
         }
     }
 }
@@ -64,7 +68,7 @@ pub(super) async fn qualify_pass(world: &mut World) -> StepResult {
     let applications = services_without_policy(&world.stage).await?;
     for application in &applications {
         if let Some(caveat) = restart_caveat(world, application) {
-            world.stage.assumed.add(caveat.about(VerdictTopic::Applications));
+            world.stage.assumptions.add(caveat.about(VerdictTopic::Applications));
         }
     }
     Ok(())
@@ -76,15 +80,15 @@ fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<A
     let last_crash = application.crash_events.last()?;
     let service = &application.service;
     let key = service.key();
-    let is_named_by_step =
-        world.applications.started.contains(&key) || world.fault.requests.contains_key(&key);
+    let is_named_by_step = world.applications.started.contains(&key)
+        || world.fault_timeline.request_steps.contains_key(&key);
     let has_recovered = application.has_completed || !application.running_pods.is_empty();
     if !has_recovered && !is_named_by_step {
         return None;
     }
 
-    let crashes_before = &world.fault.crashes_before;
-    let is_after_fault = world.fault.began().is_some()
+    let crashes_before = &world.fault_timeline.crashes_before;
+    let is_after_fault = world.fault_timeline.last_fault_or_healing().is_some()
         && crashes_before
             .iter()
             .any(|(uid, earlier_count)| application.crash_count(uid) > *earlier_count);

@@ -10,7 +10,7 @@ use crate::{
     plan::spec::declare,
     rules::logs,
     scenario::steps::{
-        Failure, StepResult, World, faults::watch::updated_run, survival::inject_event,
+        Failure, StepResult, World, faults::watch::run_with_updated_records, survival::inject_event,
     },
     survival::{Event, run::SurvivalRun},
 };
@@ -23,7 +23,7 @@ async fn redis_is_rolled_out(world: &mut World) -> StepResult {
     // Wait until the servers know each other. The verdict depends on how Redis behaves when it is
     // asked to stop.
     world.steady_run().await?;
-    world.stage.assumed.touch(VerdictTopic::Stop);
+    world.stage.assumptions.mark_topic(VerdictTopic::Stop);
     let injection_result = inject_event(world, Event::Rollout).await;
 
     // A stuck rollout is reported before any failure of the injection.
@@ -37,7 +37,7 @@ async fn redis_is_rolled_out(world: &mut World) -> StepResult {
     injection_result?;
 
     let timeout = None;
-    world.redis_becomes_ready(timeout).await
+    world.await_redis_ready(timeout).await
 }
 
 /// Fails if two Redis answered one poll, or their logs overlap. With `logfile` or
@@ -46,7 +46,7 @@ async fn redis_is_rolled_out(world: &mut World) -> StepResult {
 /// `replicas: 1`.
 #[then("no two Redis served at the same time")]
 async fn never_did_two_redis_serve(world: &mut World) -> StepResult {
-    let run = updated_run(world).await?;
+    let run = run_with_updated_records(world).await?;
     if !run.has_faults() {
         return Err(Failure::broken("no earlier step rolled Redis out"));
     }

@@ -48,7 +48,7 @@ pub(in crate::scenario::steps) async fn run_step(
     step: &gherkin::Step,
     call: impl AsyncFnOnce(&mut World) -> StepResult,
 ) -> StepResult {
-    let step_index = world.step;
+    let step_index = world.step_index;
     let steps = &world.stage.case.scenario.steps;
     let step_type = steps.with_roles().nth(step_index).map(|(_, step_type)| step_type);
     // A passive step only waits, or only saves a part of the last response under a name.
@@ -60,7 +60,7 @@ pub(in crate::scenario::steps) async fn run_step(
     Box::pin(super::retried::record_crash_counts(world)).await;
     let result = watch_step(world, step, call).await;
     if result.is_err() {
-        world.fault.records.entry(step_index).or_default().has_failed = true;
+        world.fault_timeline.records.entry(step_index).or_default().has_failed = true;
     }
     result
 }
@@ -75,18 +75,18 @@ async fn watch_step(
     let has_applied_manifests = world.stage.applied().is_ok();
     let is_watched = has_applied_manifests
         && world.stage.case.tagged_event().is_none()
-        && !world.has_only_files();
+        && !world.start_failed_without_redis();
     let target = match world.stage.existing_target() {
         Some(target) if is_watched => Arc::clone(target),
         _ => return call(world).await,
     };
 
-    let step_index = world.step;
+    let step_index = world.step_index;
     Box::pin(prepare_step(world, step)).await?;
 
     let mut pod_watch = None;
     if may_end_pods(step) {
-        let stopped_workloads = world.fault.stopped.keys().cloned().collect();
+        let stopped_workloads = world.fault_timeline.stopped_applications.keys().cloned().collect();
         let manifests = world.stage.set()?;
         pod_watch = Some(PodWatch::start(target.as_ref(), &manifests, stopped_workloads).await?);
     }
@@ -107,7 +107,7 @@ async fn watch_step(
         run.tracker.borrow_mut().end_step();
     }
     if step.ty == StepType::Then
-        && let Some(record) = world.fault.last_redis_record()
+        && let Some(record) = world.fault_timeline.last_redis_record()
     {
         record.checked_by.get_or_insert(step_index);
     }
@@ -125,7 +125,7 @@ async fn prepare_step(world: &mut World, step: &gherkin::Step) -> StepResult {
     record::update(world);
     if !runs_during_rollout(world, step) {
         let has_waited = await_rollouts(world).await?;
-        let has_new_pods = has_waited && world.fault.stuck_rollout.is_none();
+        let has_new_pods = has_waited && world.fault_timeline.stuck_rollout.is_none();
         if Property::InjectsFault.applies_to(step) && has_new_pods && world.engine.run.is_some() {
             let time_limit = None;
             world.run().await?.await_goal(WaitGoal::Recovered, time_limit).await?;
@@ -139,7 +139,7 @@ async fn prepare_step(world: &mut World, step: &gherkin::Step) -> StepResult {
     let is_custom_action = step.ty == StepType::When && !has_step_function(step);
     if is_custom_action || Property::AppliesManifests.applies_to(step) {
         poll_redis(world).await;
-        watch_redis(world, &step.value);
+        begin_watched_action(world, &step.value);
     }
     Ok(())
 }
@@ -172,7 +172,7 @@ fn runs_during_rollout(world: &World, step: &gherkin::Step) -> bool {
 
     // If this step sends a request, the next step is the one that checks the response.
     let check = if SendsRequest.applies_to(step) {
-        world.stage.case.scenario.steps.get(world.step + 1)
+        world.stage.case.scenario.steps.get(world.step_index + 1)
     } else {
         Some(step)
     };
@@ -188,10 +188,10 @@ fn record_pods(world: &mut World, step_index: usize, pods: PodWatch, injects_fau
     let has_redis_lost_pods = pods.outages().keys().any(|key| Some(key) == redis_workload.as_ref());
     let has_no_run = world.engine.run.is_none();
 
-    let record = world.fault.records.entry(step_index).or_default();
+    let record = world.fault_timeline.records.entry(step_index).or_default();
     let is_unknown_to_run = record.began.is_some() && (injects_fault || has_no_run);
     if has_redis_lost_pods && is_unknown_to_run {
-        record.on_redis = RedisImpact::Hit;
+        record.redis_impact = RedisImpact::Hit;
     }
 
     // A built-in step that injects or heals a fault does all the waiting that its text states, so
@@ -236,7 +236,7 @@ pub(in crate::scenario::steps) async fn prepare_operation(world: &mut World) -> 
     if world.stage.case.scenario.steps.any_has(Property::LimitsLoss) {
         world.age_writes(&run).await?;
     }
-    Box::pin(world.write_past_the_backup(&run)).await?;
+    Box::pin(world.start_clients_before_restore(&run)).await?;
     Ok(run.prepare_fault(None).await?)
 }
 
@@ -253,7 +253,7 @@ pub(in crate::scenario::steps) async fn poll_redis(world: &World) {
 }
 
 /// Records that the current step acts now. Any difference from the last poll counts as its effect.
-pub(in crate::scenario::steps) fn watch_redis(world: &mut World, description: &str) {
+pub(in crate::scenario::steps) fn begin_watched_action(world: &mut World, description: &str) {
     record::update(world);
     record::current(world).acted = Some(Instant::now());
     let Some(run) = world.engine.run.clone() else { return };
@@ -263,15 +263,15 @@ pub(in crate::scenario::steps) fn watch_redis(world: &mut World, description: &s
         run.tracker.borrow_mut().forget_action();
     }
 
-    let step = world.stage.case.scenario.steps.get(world.step);
+    let step = world.stage.case.scenario.steps.get(world.step_index);
     let is_command = step.is_some_and(|step| Property::SendsRedisCommand.applies_to(step));
     let may_intend_restart = is_operation || !is_command;
-    tracker::watch_action(&run, world.step, description, may_intend_restart);
+    tracker::watch_action(&run, world.step_index, description, may_intend_restart);
 }
 
 /// Whether a `Then` has followed the last fault of Redis.
 fn is_last_fault_checked(world: &mut World) -> bool {
-    world.fault.last_redis_record().is_some_and(|record| record.checked_by.is_some())
+    world.fault_timeline.last_redis_record().is_some_and(|record| record.checked_by.is_some())
 }
 
 /// Polls Redis while other work runs. It does not borrow the `World`, so that work may use it.
@@ -290,12 +290,15 @@ impl RedisPoller {
     /// the numbers that other requests count.
     pub(in crate::scenario::steps) fn until_recovery(world: &World) -> Self {
         let mut poller = Self::new(world);
-        let is_operation =
-            world.fault.records.get(&world.step).is_some_and(|record| record.is_operation);
+        let is_operation = world
+            .fault_timeline
+            .records
+            .get(&world.step_index)
+            .is_some_and(|record| record.is_operation);
         let has_recovered = poller
             .run
             .as_ref()
-            .is_some_and(|run| run.tracker.borrow().health.recovered.held_since.is_some());
+            .is_some_and(|run| run.tracker.borrow().recovery_times.recovered.held_since.is_some());
         if has_recovered && !is_operation {
             poller.run = None;
         }
@@ -322,7 +325,7 @@ impl RedisPoller {
 
 /// Returns the run after bringing the fault records up to date. A check of survival or recovery
 /// starts with this.
-pub(in crate::scenario::steps) async fn updated_run(
+pub(in crate::scenario::steps) async fn run_with_updated_records(
     world: &mut World,
 ) -> StepResult<Rc<SurvivalRun>> {
     let run = world.run().await?;
@@ -334,16 +337,16 @@ pub(in crate::scenario::steps) async fn updated_run(
 /// Waits until the pods have gone that earlier steps replace. Returns whether any were left.
 pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> StepResult<bool> {
     let unfinished_steps: Vec<usize> = world
-        .fault
+        .fault_timeline
         .records
-        .range(..world.step)
+        .range(..world.step_index)
         .filter(|(_, record)| !record.is_rolled_out)
         .map(|(step_index, _)| *step_index)
         .collect();
 
     let mut has_waited = false;
     for step_index in unfinished_steps {
-        let record = world.fault.records.entry(step_index).or_default();
+        let record = world.fault_timeline.records.entry(step_index).or_default();
         record.is_rolled_out = true;
         if record.pods.is_empty() {
             continue;
@@ -351,7 +354,7 @@ pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Ste
 
         let mut pods = std::mem::take(&mut record.pods);
         let wait_result = Box::pin(await_rollout(world, &mut pods)).await;
-        world.fault.records.entry(step_index).or_default().pods = pods;
+        world.fault_timeline.records.entry(step_index).or_default().pods = pods;
         has_waited |= wait_result?;
     }
 
@@ -363,7 +366,7 @@ pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Ste
 /// whether a rollout was under way.
 async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> StepResult<bool> {
     let target = world.stage.target().await?;
-    if pods.rollout(target.as_ref()).await?.is_none() {
+    if pods.poll_unfinished_rollout(target.as_ref()).await?.is_none() {
         return Ok(false);
     }
     if world.engine.run.is_some() {
@@ -375,7 +378,7 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> StepResult<boo
     let waiting = poll(POLL_INTERVAL, async || {
         poll_rollout(world, target.as_ref(), pods, &mut last_progress).await
     });
-    world.fault.stuck_rollout = RedisPoller::new(world).during(waiting).await?;
+    world.fault_timeline.stuck_rollout = RedisPoller::new(world).during(waiting).await?;
     Ok(true)
 }
 
@@ -394,7 +397,7 @@ async fn poll_rollout(
     pods: &mut PodWatch,
     last_progress: &mut LastRolloutProgress,
 ) -> StepResult<Poll<Option<String>>> {
-    let Some(rollout) = pods.rollout(target).await? else {
+    let Some(rollout) = pods.poll_unfinished_rollout(target).await? else {
         return Ok(Poll::Ready(None));
     };
     if rollout.progress != last_progress.progress {
@@ -403,7 +406,7 @@ async fn poll_rollout(
     }
 
     let subject = format!("the rollout of {}", rollout.workload);
-    let timeout = time_for_a_pod(world, &rollout.workload)?;
+    let timeout = pod_replacement_timeout(world, &rollout.workload)?;
     let time_left = timeout.saturating_sub(last_progress.seen_at.elapsed());
     if let Some(obstacle) = rollout.obstacle {
         return Ok(Poll::Ready(Some(format!("{subject} does not finish: {obstacle}"))));
@@ -416,7 +419,7 @@ async fn poll_rollout(
 }
 
 /// How long the manifests let a pod of this workload take to stop and to start.
-fn time_for_a_pod(world: &World, key: &ObjectKey) -> StepResult<Duration> {
+fn pod_replacement_timeout(world: &World, key: &ObjectKey) -> StepResult<Duration> {
     let manifests = world.stage.set()?;
     let Some(workload) = manifests.get(key).and_then(Workload::of) else {
         return Ok(world.stage.default_timeout());
@@ -430,13 +433,14 @@ fn time_for_a_pod(world: &World, key: &ObjectKey) -> StepResult<Duration> {
 /// rollout has finished.
 pub(super) async fn unfinished_rollout(world: &mut World) -> StepResult<Option<String>> {
     let Some(target) = world.stage.existing_target().map(Arc::clone) else { return Ok(None) };
-    for record in world.fault.records.values_mut().filter(|record| record.is_operation) {
-        let may_be_unfinished = !record.is_rolled_out || world.fault.stuck_rollout.is_some();
-        if let Some(rollout) = record.pods.rollout(target.as_ref()).await?
+    for record in world.fault_timeline.records.values_mut().filter(|record| record.is_operation) {
+        let may_be_unfinished =
+            !record.is_rolled_out || world.fault_timeline.stuck_rollout.is_some();
+        if let Some(rollout) = record.pods.poll_unfinished_rollout(target.as_ref()).await?
             && may_be_unfinished
         {
             let under_way = format!("the rollout of {} had not finished", rollout.workload);
-            return Ok(Some(world.fault.stuck_rollout.clone().unwrap_or(under_way)));
+            return Ok(Some(world.fault_timeline.stuck_rollout.clone().unwrap_or(under_way)));
         }
     }
     Ok(None)

@@ -40,7 +40,7 @@ fn claim_key(namespace: &str, name: &str) -> ObjectKey {
 /// Returns the claim as it is written in the manifests.
 fn written_claim(world: &World, namespace: &str, name: &str) -> StepResult<Object> {
     let key = claim_key(namespace, name);
-    world.stage.written()?.get(&key).cloned().ok_or_else(|| missing_claim(world, &key))
+    world.stage.written_manifests()?.get(&key).cloned().ok_or_else(|| missing_claim(world, &key))
 }
 
 /// The failure for a claim that is not in the manifests. It points to the volume that Redis has
@@ -99,9 +99,11 @@ async fn live_phase(target: &dyn Target, key: &ObjectKey) -> StepResult<Value> {
     Ok(claim["status"]["phase"].take())
 }
 
-/// Whether a pod is still unschedulable from the time when its claim had no storage class, although the claim has one now.
+/// Whether a pod is still unschedulable from the time when its claim had no storage class, although
+/// the claim has one now.
 ///
-/// The scheduler learns of this change through two separate updates, and the one that would trigger a retry may come first.
+/// The scheduler learns of this change through two separate updates, and the one that would trigger
+/// a retry may come first.
 async fn scheduler_missed_class(target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
     let claim = target.get(key).await?.unwrap_or_default();
     let pods = target.list("Pod", Some(&key.namespace)).await?;
@@ -192,8 +194,8 @@ declare!(applied_without_the_claim: Names(1, "claim"));
 /// Applies everything but this PersistentVolumeClaim, to see what Redis does while it is missing.
 #[when(expr = "the manifests are applied without the claim {string}")]
 async fn applied_without_the_claim(world: &mut World, name: String) -> StepResult {
-    let set = world.stage.take_set(".").await?;
-    if !world.stage.written()?.objects.iter().any(|object| is_claim(object, &name)) {
+    let set = world.stage.load_set(".").await?;
+    if !world.stage.written_manifests()?.objects.iter().any(|object| is_claim(object, &name)) {
         let failure = Failure::violated(format!(
             "there is no claim {name} in the manifests that could come later"
         ));
@@ -300,7 +302,8 @@ async fn the_claim_is_patched(
         Err(TargetError::Refused { reason, .. }) => Some(reason),
         Err(error) => return Err(error.into()),
     };
-    world.data.growth = Some(ClaimResize { key, size, old_capacity: capacity.clone(), refusal });
+    world.data.claim_resize =
+        Some(ClaimResize { key, size, old_capacity: capacity.clone(), refusal });
     Ok(())
 }
 
@@ -312,7 +315,7 @@ fn require_original_provisioner(world: &World, claim: &Value) -> StepResult {
         namespace: String::new(),
         name: json::text(claim, "/spec/storageClassName").into(),
     };
-    let written_set = world.stage.written()?;
+    let written_set = world.stage.written_manifests()?;
     let applied_set = world.stage.set()?;
     let Some(written) = written_set.get(&class) else { return Ok(()) };
     let Some(applied) = applied_set.get(&class) else { return Ok(()) };
@@ -343,7 +346,7 @@ pub(in crate::scenario::steps) struct ClaimResize {
 /// resize volumes.
 #[then("the volume has grown, or the patch was refused with a reason")]
 async fn it_has_grown_or_was_refused(world: &mut World) -> StepResult {
-    let Some(resize) = world.data.growth.take() else {
+    let Some(resize) = world.data.claim_resize.take() else {
         return Err(Failure::broken("no claim was patched by an earlier step"));
     };
 
@@ -390,7 +393,7 @@ declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods, Names(1, "variant
 #[given(expr = "Redis runs from the variant {string}")]
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> StepResult {
     the_variant_is_applied(world, variant.clone()).await?;
-    world.redis_becomes_ready(None).await.map_err(|failure| failure.in_variant(&variant))?;
+    world.await_redis_ready(None).await.map_err(|failure| failure.in_variant(&variant))?;
     // If the run derived the variant itself, check that the change took effect.
     world.confirm_variant().await
 }
@@ -400,7 +403,7 @@ declare!(the_variant_is_applied: AppliesManifests, MayAddPods, Names(1, "variant
 /// check waits for the rollout.
 #[when(expr = "the variant {string} is applied")]
 async fn the_variant_is_applied(world: &mut World, variant: String) -> StepResult {
-    let set = world.stage.take_set(&variant).await?;
+    let set = world.stage.load_set(&variant).await?;
     world.stage.apply(&set.objects).await
 }
 

@@ -38,7 +38,7 @@ async fn no_object_exposes_redis(world: &mut World) -> StepResult {
     }
 
     let openings = Openings::find(&set, &roles, &workloads);
-    for sidecar in openings.sidecars {
+    for sidecar in openings.unexplained_containers {
         let reason = format!(
             "{sidecar} is open to the outside, and the manifests do not show what it does with \
              connections"
@@ -73,7 +73,7 @@ fn sentinels_of<'r>(
                 continue;
             }
             let belongs_to_redis = if names_one_of_several {
-                monitors(server, &redis_with_masters, roles)
+                monitors_group(server, &redis_with_masters, roles)
             } else {
                 Some(true)
             };
@@ -86,13 +86,12 @@ fn sentinels_of<'r>(
 /// Returns this Redis, and each one that shares its data through replication, in any namespace.
 fn replication_group<'r>(redis: &'r Redis, roles: &'r Roles) -> impl Iterator<Item = &'r Redis> {
     let redis_with_masters = with_masters(vec![redis], roles);
-    roles
-        .redis
-        .iter()
-        .filter(move |other| overlap(&redis_with_masters, &with_masters(vec![other], roles)))
+    roles.redis.iter().filter(move |other| {
+        have_common_redis(&redis_with_masters, &with_masters(vec![other], roles))
+    })
 }
 
-fn overlap(left: &[&Redis], right: &[&Redis]) -> bool {
+fn have_common_redis(left: &[&Redis], right: &[&Redis]) -> bool {
     left.iter().any(|redis| contains(right, redis))
 }
 
@@ -102,12 +101,12 @@ fn contains(group: &[&Redis], redis: &Redis) -> bool {
 
 /// Whether the Sentinel monitors a Redis that shares its data with the group. `None` if the
 /// manifests do not show it.
-fn monitors(sentinel: &Server, group: &[&Redis], roles: &Roles) -> Option<bool> {
+fn monitors_group(sentinel: &Server, group: &[&Redis], roles: &Roles) -> Option<bool> {
     let is_monitored = |redis: &&Redis| {
         redis.server.id.workload == sentinel.id.workload || has_as_master(sentinel, redis, roles)
     };
     let monitored = with_masters(roles.redis.iter().filter(is_monitored).collect(), roles);
-    if overlap(group, &monitored) {
+    if have_common_redis(group, &monitored) {
         return Some(true);
     }
 

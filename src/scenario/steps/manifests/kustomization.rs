@@ -26,7 +26,7 @@ async fn the_kustomization_lists(
         return check_resources_by_role(world, expected.len());
     }
 
-    let (path, text) = world.stage.tree_file(&file).await?;
+    let (path, text) = world.stage.read_system_file(&file).await?;
     let set = ManifestSet::parse(&text, &path).map_err(|error| Failure::from(&error))?;
     let listed = listed_resources(&set);
     let place = match set.objects.first() {
@@ -73,7 +73,7 @@ fn listed_resources(set: &ManifestSet) -> Vec<&str> {
 /// Checks that the manifests have the nine resources that the document lists. It finds them by
 /// their kind or role, because the tree has another layout than the document describes.
 fn check_resources_by_role(world: &mut World, expected_count: usize) -> StepResult {
-    let set = world.stage.written()?;
+    let set = world.stage.written_manifests()?;
     let redis = world.stage.redis()?;
     let namespace = redis.workload.namespace.as_str();
     let count = |kind: &str| count_in_namespace(&set, kind, namespace);

@@ -137,7 +137,7 @@ fn require_data_on_claim(
 impl World {
     /// Describes the volume of the data directory and the setting `appendonly`, for the title of a
     /// failure. Returns `None` unless the volume is known to outlive the pod.
-    pub(crate) fn lasting_storage(&self) -> Option<String> {
+    pub(crate) fn describe_persistent_storage(&self) -> Option<String> {
         let role = self.stage.redis().ok()?.role;
         if !role.data.volume.outlives_the_pod() || role.unknown_dir.is_some() {
             return None;
@@ -256,7 +256,7 @@ async fn its_image_is(world: &mut World, image: String) -> StepResult {
         Failure::violated_at(workload.place_of(&pointer), format!("its image is {actual}"))
             .titled("Redis has another image than expected")
             .titled(&format!("the image of Redis is {actual}, expected {image}"));
-    if redis.of_compose {
+    if redis.is_from_compose {
         return Err(failure);
     }
 
@@ -397,7 +397,7 @@ async fn redis_must_not_run_as_root(world: &mut World) -> StepResult {
     note_privileged_sidecars(world, &workload, &redis);
     let mut failures = Vec::new();
 
-    let pod_field = format!("{}/spec/securityContext/runAsNonRoot", redis.template);
+    let pod_field = format!("{}/spec/securityContext/runAsNonRoot", redis.template_pointer);
     let container_field = format!("{}/securityContext/runAsNonRoot", redis.container_pointer());
     let non_root =
         workload.json.pointer(&container_field).or_else(|| workload.json.pointer(&pod_field));
@@ -465,7 +465,7 @@ fn objects_allowed_storage(world: &World, set: &ManifestSet) -> StepResult<Vec<O
 /// Unsafe fix: Remove this volume or claim. If Redis needs a directory, give it an `emptyDir`.
 #[then("no object is a PersistentVolume or a claim, or asks for one")]
 async fn no_object_persists(world: &mut World) -> StepResult {
-    let set = world.stage.written()?;
+    let set = world.stage.written_manifests()?;
     let allowed = objects_allowed_storage(world, &set)?;
     let checked = set.objects.iter().filter(|object| !allowed.contains(&object.key()));
     Failure::all(checked.flat_map(storage_violations))?;

@@ -25,7 +25,7 @@ pub(super) struct Openings {
     /// One failure for each way that leads to a server, or may lead to one.
     pub(super) failures: Vec<Failure>,
     /// The tunnels, and the sidecars with an open port, that are not known to lead to a server.
-    pub(super) sidecars: Vec<String>,
+    pub(super) unexplained_containers: Vec<String>,
 }
 
 impl Openings {
@@ -67,12 +67,14 @@ impl Openings {
             let Some(tunnel) =
                 routed_tunnels.iter().find(|tunnel| tunnel.id.pointer == container.pointer)
             else {
-                push_new(&mut self.sidecars, format!("container {name}"));
+                push_new(&mut self.unexplained_containers, format!("container {name}"));
                 continue;
             };
 
-            let message =
-                format!("{} opens a tunnel from the outside to Redis", workload.object.subject());
+            let message = format!(
+                "{} opens a tunnel from the outside to Redis",
+                workload.object.report_name()
+            );
             let failure = Failure::violated_at(tunnel.id.place.clone(), message)
                 .fixed_by("Remove the route to Redis from the tunnel.");
             let owner = if tunnel.is_certain {
@@ -96,7 +98,9 @@ impl Openings {
                 );
                 self.failures.push(failure.unless(Some(doubt)));
             }
-            PortOwner::Sidecar(name) => push_new(&mut self.sidecars, format!("container {name}")),
+            PortOwner::Sidecar(name) => {
+                push_new(&mut self.unexplained_containers, format!("container {name}"))
+            }
             PortOwner::Unrelated => {}
         }
     }
@@ -146,7 +150,7 @@ impl ListeningPod<'_> {
             .listeners
             .iter()
             .filter(|listener| !self.is_on_loopback(listener))
-            .filter(|listener| port.is_none_or(|port| listener.may_have(port)))
+            .filter(|listener| port.is_none_or(|port| listener.may_listen_on(port)))
             .max_by_key(|listener| listener.is_certain);
         if listener.is_some_and(|listener| listener.is_certain) {
             return PortOwner::Redis;
@@ -259,8 +263,8 @@ fn host_openings(pod: &ListeningPod<'_>) -> Vec<Opening> {
 
     let pointer = format!("{}/hostNetwork", workload.pod_spec());
     if object.at(&pointer) == Some(&Value::Bool(true)) {
-        let exposure = Exposure { object, pointer, how: "uses the host's network".into() };
-        openings.push(Opening { port: None, failure: violation(pod, &exposure) });
+        let exposure = Exposure { object, pointer, description: "uses the host's network".into() };
+        openings.push(Opening { port: None, failure: exposure_failure(pod, &exposure) });
     }
 
     for (pointer, entry) in workload.containers().flat_map(|container| container.items("ports")) {
@@ -268,10 +272,10 @@ fn host_openings(pod: &ListeningPod<'_>) -> Vec<Opening> {
             let exposure = Exposure {
                 object,
                 pointer: format!("{pointer}/hostPort"),
-                how: "has a port of the host".into(),
+                description: "has a port of the host".into(),
             };
             let port = entry["containerPort"].as_u64().and_then(|port| port.try_into().ok());
-            openings.push(Opening { port, failure: violation(pod, &exposure) });
+            openings.push(Opening { port, failure: exposure_failure(pod, &exposure) });
         }
     }
     openings
@@ -280,22 +284,22 @@ fn host_openings(pod: &ListeningPod<'_>) -> Vec<Opening> {
 /// Returns the published ports and the host network of a Compose service.
 fn compose_openings(object: &Object) -> Vec<Opening> {
     let mut openings = Vec::new();
-    for (port, place) in object.open_listeners() {
+    for (port, place) in object.published_listener_ports() {
         openings.push(published_port(object, Some(port), place.clone()));
     }
-    if let Some(place) = object.open_port() {
+    if let Some(place) = object.published_redis_port_place() {
         openings.push(published_port(object, None, place));
     }
 
     if let Some(place) = object.host_network() {
-        let message = format!("{} uses the network of its host", object.subject());
+        let message = format!("{} uses the network of its host", object.report_name());
         openings.push(Opening { port: None, failure: Failure::violated_at(place, message) });
     }
     openings
 }
 
 fn published_port(object: &Object, port: Option<u16>, place: Place) -> Opening {
-    let message = format!("{} publishes its port to other machines", object.subject());
+    let message = format!("{} publishes its port to other machines", object.report_name());
     let failure = Failure::violated_at(place, message)
         .fixed_by("Publish the port on `127.0.0.1` only, or remove it.");
     Opening { port, failure }
@@ -346,18 +350,18 @@ fn openings_through(set: &ManifestSet, service: &Object, pod: &ListeningPod<'_>)
     let mut openings = Vec::new();
     for mut exposure in exposures_of(set, service) {
         if pod.servers.is_empty() {
-            exposure.how +=
+            exposure.description +=
                 &format!(", in front of the {} {}", pod.noun(), pod.workload.object.key());
         }
 
         let entries = opened_ports(service, exposure.object);
         if entries.is_empty() {
-            openings.push(Opening { port: None, failure: violation(pod, &exposure) });
+            openings.push(Opening { port: None, failure: exposure_failure(pod, &exposure) });
         }
         for entry in entries {
             openings.push(Opening {
                 port: target_port(service, entry, &pod.workload),
-                failure: violation(pod, &exposure),
+                failure: exposure_failure(pod, &exposure),
             });
         }
     }
@@ -402,8 +406,8 @@ fn target_port(service: &Object, entry: &Value, workload: &Workload<'_>) -> Opti
 }
 
 /// Builds the failure for an exposure of the pod, with its fix.
-fn violation(pod: &ListeningPod<'_>, exposure: &Exposure<'_>) -> Failure {
-    let Exposure { object, pointer, how } = exposure;
+fn exposure_failure(pod: &ListeningPod<'_>, exposure: &Exposure<'_>) -> Failure {
+    let Exposure { object, pointer, description: how } = exposure;
     let key = object.key();
     let message = format!("{key} {how}");
     // `titled` ignores a title that is too long, so the short one is set first as a fallback.

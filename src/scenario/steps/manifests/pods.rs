@@ -11,7 +11,7 @@ use crate::{
         Failure, StepResult, World,
         stage::{
             ScenarioStage,
-            live::{describe, pods_of},
+            live::{describe_pods, pods_of},
             obstacles::missing_image,
         },
     },
@@ -98,7 +98,7 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> StepResult {
     if let Err(failure) = require_objects_in_manifests(&world.stage) {
         // The stand-ins are the violation here, so they must not excuse it as a difference from
         // production.
-        world.stage.assumed.withdraw(AssumptionKind::Invented);
+        world.stage.assumptions.withdraw(AssumptionKind::Invented);
         return Err(failure.fixed_by(
             "Add the missing object to the resources, or correct the name by which the pod refers \
              to it.",
@@ -129,13 +129,13 @@ async fn poll_pods_started(
 ) -> StepResult<Look<()>> {
     for key in workloads {
         let pods = pods_of(target, key).await?;
-        if !pods.is_empty() && pods.iter().all(was_tried) {
+        if !pods.is_empty() && pods.iter().all(were_all_containers_tried) {
             continue;
         }
 
         require_images(target, applied, key, &pods).await?;
         let events = target.list("Event", Some(&key.namespace)).await?;
-        return Ok(Look::NotYet(describe(&pods, &events, key)));
+        return Ok(Look::NotYet(describe_pods(&pods, &events, key)));
     }
     Ok(Look::Ready(()))
 }
@@ -169,7 +169,7 @@ async fn require_images(
 /// Fails if pods start only because a stand-in replaces an object that the manifests should have.
 fn require_objects_in_manifests(stage: &ScenarioStage) -> StepResult {
     let set = stage.set()?;
-    let user_manifests = stage.written()?;
+    let user_manifests = stage.written_manifests()?;
 
     let mut failures = Vec::new();
     for stand_in in set.objects.iter().filter(|object| stage.is_stand_in(&object.key())) {
@@ -192,7 +192,7 @@ fn require_objects_in_manifests(stage: &ScenarioStage) -> StepResult {
 }
 
 /// Whether the kubelet has tried to start every container of the pod.
-fn was_tried(pod: &Value) -> bool {
+fn were_all_containers_tried(pod: &Value) -> bool {
     let container_count = pod["spec"]["containers"].as_array().map_or(0, Vec::len);
     let tried_count = ContainerStatus::all(pod)
         .filter(|status| status.kind == ContainerKind::Main && was_container_tried(status))
@@ -225,7 +225,10 @@ mod tests {
         #[case] tried: bool,
     ) {
         let pod = json!({ "spec": { "containers": [{}] }, "status": { "containerStatuses": [{ "state": state }] } });
-        assert_eq!(was_tried(&pod), tried);
-        assert!(!was_tried(&json!({ "spec": { "containers": [{}] } })), "no status yet");
+        assert_eq!(were_all_containers_tried(&pod), tried);
+        assert!(
+            !were_all_containers_tried(&json!({ "spec": { "containers": [{}] } })),
+            "no status yet"
+        );
     }
 }

@@ -19,7 +19,7 @@ async fn the_secret_s_key_is(
     secret: String,
     expected: String,
 ) -> StepResult {
-    let user_manifests = world.stage.written()?;
+    let user_manifests = world.stage.written_manifests()?;
     // A pod cannot use a Secret of another namespace.
     let namespace = world.stage.redis()?.workload.namespace;
     let secret_id = ObjectKey { kind: "Secret".into(), namespace, name: secret.clone() };

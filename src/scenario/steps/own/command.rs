@@ -43,7 +43,7 @@ pub(crate) struct LocalCommand {
     /// The client pod that relays the connections.
     client: Arc<Client>,
     /// Set once the user's own code has opened a connection to the deployment or called `kubectl`.
-    reached: Arc<AtomicBool>,
+    own_code_connected: Arc<AtomicBool>,
 }
 
 /// Prepares a command. Opens a loopback port for the master, and for each port of the Services in
@@ -69,7 +69,7 @@ pub(in crate::scenario::steps) async fn local_command(
     let folder = world.stage.case.subject.config.root();
     let mut environment = base_environment(&master, &folder);
     add_services(world, &set, &namespace, &mut environment).await?;
-    world.grounds.has_commands = true;
+    world.premises.has_run_local_command = true;
 
     let scope = ToolScope { is_on_this_machine: true, ..world.stage.scope_of_runbooks() };
     let runbook = Runbook::with_scope(std::env::temp_dir(), scope)
@@ -90,7 +90,7 @@ pub(in crate::scenario::steps) async fn local_command(
         folder,
         environment,
         client: client_in(world, &namespace).await?,
-        reached: Arc::clone(world.grounds.reached.get_or_insert_default()),
+        own_code_connected: Arc::clone(world.premises.own_code_connected.get_or_insert_default()),
     })
 }
 
@@ -123,7 +123,7 @@ async fn add_services(
             }
             let Some(port) = entry["port"].as_u64() else { continue };
 
-            let address = ports::port_of(world, set, service, port).await?;
+            let address = ports::port_of_service_port(world, set, service, port).await?;
             for (name, value) in service_variables(service.name(), entry["name"].as_str(), address)
             {
                 environment.entry(name).or_insert(value);
@@ -169,7 +169,7 @@ impl LocalCommand {
             .await
             .map_err(|error| Failure::broken(format!("{:#}", anyhow::Error::from(error))))?;
         let has_called_tool = !output.calls.is_empty();
-        self.reached.fetch_or(has_called_tool, Ordering::Relaxed);
+        self.own_code_connected.fetch_or(has_called_tool, Ordering::Relaxed);
 
         let inconclusive =
             |reason: String| Err(Failure::broken(format!("`{}` {reason}", self.script)));

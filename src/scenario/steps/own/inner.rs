@@ -24,7 +24,7 @@ use cucumber::gherkin::{self, Feature, GherkinEnv};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The advice for a text that is no step.
-pub(crate) const STEP_FORM: &str =
+pub(crate) const STEP_SYNTAX_ADVICE: &str =
     "begin it with Given, When or Then, and give each step a line of its own";
 
 /// Parses lines of Gherkin into steps, each with the doc string or table below it.
@@ -33,7 +33,7 @@ pub(crate) const STEP_FORM: &str =
 /// Fails if the lines hold anything but steps.
 pub(crate) fn parse_steps(text: &str) -> Result<Vec<gherkin::Step>, String> {
     let text = text.trim();
-    plain_steps(text).ok_or_else(|| format!("{text:?} is no step; {STEP_FORM}"))
+    plain_steps(text).ok_or_else(|| format!("{text:?} is no step; {STEP_SYNTAX_ADVICE}"))
 }
 
 /// Parses the text as the body of a scenario. `None` unless it holds steps and nothing else.
@@ -65,7 +65,7 @@ pub(super) fn restore_steps(
             Some(parsed) => restore_step(world, parsed)?,
             // While a Rust step runs, `run_rust_step` keeps a copy of it as the next step of the
             // scenario. That copy serves as a placeholder for the user's step.
-            None => world.stage.case.scenario.steps[world.step + 1].clone(),
+            None => world.stage.case.scenario.steps[world.step_index + 1].clone(),
         };
         step.position.line = steps.len() + 1;
         steps.push(step);
@@ -113,18 +113,18 @@ pub(super) async fn run_steps(
 
     // Insert all steps after the current one. The scenario's level of access to the cluster (its
     // "manner") must stay the same.
-    let first_index = world.step + 1;
+    let first_index = world.step_index + 1;
     let mut case = world.stage.case.clone();
     Arc::make_mut(&mut case.scenario).steps.insert(first_index, steps.clone());
     if case.manner() != world.stage.case.manner() {
-        return Err(disturbs_cluster(due, later));
+        return Err(disruptive_steps_failure(due, later));
     }
     world.stage.case = case;
 
     let mut result = Ok(());
     for (step, bound) in steps.iter().zip(&bound_steps) {
-        world.step += 1;
-        world.inserted += 1;
+        world.step_index += 1;
+        world.inserted_step_count += 1;
         if let Err(failure) = run_step(world, step, bound).await {
             result = Err(failure.within(&with_keyword(step)));
             break;
@@ -132,13 +132,13 @@ pub(super) async fn run_steps(
     }
 
     // Take the steps that did not run out of the scenario again.
-    let not_run = world.step + 1..first_index + steps.len();
+    let not_run = world.step_index + 1..first_index + steps.len();
     Arc::make_mut(&mut world.stage.case.scenario).steps.remove(not_run);
     result
 }
 
 /// The failure for steps that would change how the scenario shares the cluster with others.
-fn disturbs_cluster(due: &[gherkin::Step], later: &[gherkin::Step]) -> Failure {
+fn disruptive_steps_failure(due: &[gherkin::Step], later: &[gherkin::Step]) -> Failure {
     let text = due.iter().chain(later).map(with_keyword).collect::<Vec<_>>().join("\n");
     let remedy = "tag the scenario @disruptive; a fixture can do it only on the targets local and \
                   docker";
@@ -193,15 +193,15 @@ fn bind_step(
 /// test has no later moment at which to report that.
 async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> StepResult {
     world.evidence().timeline("inner-step", serde_json::json!({ "text": with_keyword(step) }));
-    world.stage.assumed.begin_step();
-    let earlier_unmet_count = world.grounds.unmet.len();
+    world.stage.assumptions.begin_step();
+    let earlier_unmet_count = world.premises.unmet.len();
 
     if let Err(failure) = bound.call(world).await {
         return Err(with_fix(world, bound, failure).await);
     }
 
     assumed::check_pass_against_assumptions(&world.stage)?;
-    match world.grounds.unmet.get(earlier_unmet_count) {
+    match world.premises.unmet.get(earlier_unmet_count) {
         Some(premise) => Err(Failure::skipped(premise.reason())),
         None => Ok(()),
     }

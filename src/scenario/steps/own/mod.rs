@@ -31,7 +31,7 @@ pub(crate) use command::LocalCommand;
 use cucumber::{gherkin, step::Context};
 use futures::future::LocalBoxFuture;
 pub(crate) use gherkin::StepType as Keyword;
-pub(crate) use inner::{STEP_FORM, parse_steps};
+pub(crate) use inner::{STEP_SYNTAX_ADVICE, parse_steps};
 pub(crate) use register::{
     RustStep, RustStepFunction, StepInvocation, register, registration_errors, rust_steps,
 };
@@ -78,7 +78,7 @@ impl World {
     /// Whether the team's code has run built-in steps. The feature does not list those steps, so
     /// earlier steps could not prepare for them.
     pub(in crate::scenario::steps) fn has_inserted_steps(&self) -> bool {
-        self.inserted > 0
+        self.inserted_step_count > 0
     }
 }
 
@@ -89,9 +89,9 @@ async fn run_rust_step(world: &mut World, step: &gherkin::Step) -> StepResult {
     }
     let rust_step =
         RustStep::find(step).ok_or_else(|| Failure::broken("the step has no function"))?;
-    let source_lines = world.stage.case.scenario.lines(world.step);
+    let source_lines = world.stage.case.scenario.source_lines(world.step_index);
     // From now on, the scenario passes only if the team's code uses the deployment.
-    world.grounds.reached.get_or_insert_default();
+    world.premises.own_code_connected.get_or_insert_default();
     ports::update_routes(world).await?;
 
     let mut worker = match world.state.get_mut::<Option<StepWorker>>().take() {
@@ -104,18 +104,20 @@ async fn run_rust_step(world: &mut World, step: &gherkin::Step) -> StepResult {
     // The last step that the function runs must not mistake a check of the feature for its own, so
     // a copy of the Rust step separates the two while the function runs.
     let separator = vec![step.clone()].into();
-    Arc::make_mut(&mut world.stage.case.scenario).steps.insert(world.step + 1, separator);
-    let result = Box::pin(serve(world, &mut worker, rust_step, result_receiver)).await;
-    Arc::make_mut(&mut world.stage.case.scenario).steps.remove(world.step + 1..world.step + 2);
+    Arc::make_mut(&mut world.stage.case.scenario).steps.insert(world.step_index + 1, separator);
+    let result = Box::pin(serve_requests(world, &mut worker, rust_step, result_receiver)).await;
+    Arc::make_mut(&mut world.stage.case.scenario)
+        .steps
+        .remove(world.step_index + 1..world.step_index + 2);
     *world.state.get_mut::<Option<StepWorker>>() = Some(worker);
 
-    result.map_err(|failure| with_line(failure, &source_lines))
+    result.map_err(|failure| with_step_location(failure, &source_lines))
 }
 
 /// Begins the message of a violation with the file and line of the step. Reports add that line
 /// themselves if the failure gives no verdict, or if the step is inside a step definition, in which
 /// case it has several `source_lines`.
-fn with_line(failure: Failure, source_lines: &[StepLine]) -> Failure {
+fn with_step_location(failure: Failure, source_lines: &[StepLine]) -> Failure {
     match source_lines {
         [StepLine { place, .. }] if failure.is_violation() => {
             failure.within(&format!("{}:{}", place.file.display(), place.line))
@@ -126,7 +128,7 @@ fn with_line(failure: Failure, source_lines: &[StepLine]) -> Failure {
 
 /// Answers the requests of the team's function until it returns or times out. If a request fails,
 /// the first such failure is the result of the step, even if the function handles the error.
-async fn serve(
+async fn serve_requests(
     world: &mut World,
     worker: &mut StepWorker,
     rust_step: &RustStep,
@@ -141,7 +143,7 @@ async fn serve(
         let event = next_event(world, worker, &mut result_receiver);
         let (request, reply_sender) =
             match at_most(time_left, "the function of the step", event).await {
-                Some(WorkerEvent::Asked(pending)) => pending,
+                Some(WorkerEvent::Requested(pending)) => pending,
                 Some(WorkerEvent::Returned(result)) => break result,
                 None => break Err(timed_out(rust_step, timeout)),
             };
@@ -150,7 +152,10 @@ async fn serve(
         if first_failure.is_none() {
             first_failure = reply.as_ref().err().cloned();
         }
-        send_scenario_reply(reply_sender, reply.map_err(|failure| refusal(world, failure)));
+        send_scenario_reply(
+            reply_sender,
+            reply.map_err(|failure| to_request_error(world, failure)),
+        );
     };
 
     let result = match worker.take_panic() {
@@ -165,7 +170,7 @@ async fn serve(
 
 /// The next thing that the team's function does on the worker thread.
 enum WorkerEvent {
-    Asked(PendingRequest),
+    Requested(PendingRequest),
     Returned(StepResult),
 }
 
@@ -180,7 +185,7 @@ async fn next_event(
     tokio::select! {
         biased;
         result = result_receiver => WorkerEvent::Returned(result.unwrap_or_else(thread_ended)),
-        Some(pending) = worker.questions.recv() => WorkerEvent::Asked(pending),
+        Some(pending) = worker.requests.recv() => WorkerEvent::Requested(pending),
         never = ports::follow_master(world) => match never {},
     }
 }
@@ -207,7 +212,7 @@ async fn reply_to(world: &mut World, request: ScenarioRequest) -> StepResult<Sce
         }
         ScenarioRequest::Earlier => reply_for_earlier_steps(world).await,
         ScenarioRequest::Answers => {
-            world.grounds.has_asked = true;
+            world.premises.rust_step_used_scenario = true;
             Ok(ScenarioReply::Answers(super::last_answers(world)?))
         }
         ScenarioRequest::Service(name) => {
@@ -244,7 +249,7 @@ async fn reply_for_earlier_steps(world: &mut World) -> StepResult<ScenarioReply>
         return Err(failure);
     }
     // A premise is something that must have happened for a check to prove anything.
-    if let Some(premise) = world.grounds.unmet.first() {
+    if let Some(premise) = world.premises.unmet.first() {
         return Err(Failure::skipped(premise.reason()));
     }
     Ok(ScenarioReply::Done(inner::new_notes(world)))
@@ -257,7 +262,7 @@ async fn reply_to_steps(
     steps: &[gherkin::Step],
     later: &[gherkin::Step],
 ) -> StepResult<ScenarioReply> {
-    world.grounds.has_asked = true;
+    world.premises.rust_step_used_scenario = true;
     let steps_result = inner::run_steps(world, steps, later).await;
     let ports_result = ports::update_routes(world).await;
 
@@ -270,7 +275,7 @@ async fn reply_to_steps(
 }
 
 /// Converts a failure to the error that the team's code receives, with its fix and without secrets.
-fn refusal(world: &World, failure: Failure) -> ScenarioRequestError {
+fn to_request_error(world: &World, failure: Failure) -> ScenarioRequestError {
     let failure = world.reassess_failure(failure);
     // Only the message of the outcome is needed, so the step gets no name.
     let outcome = failure.clone().at(String::new());

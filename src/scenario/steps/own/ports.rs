@@ -46,7 +46,7 @@ const MASTER_KEY: &str = "the master";
 /// The pause between two polls for the master, and after a failed `accept`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many unread messages about former masters the channel keeps for each connection.
-const DEPOSED_CAPACITY: usize = 64;
+const FORMER_MASTERS_CAPACITY: usize = 64;
 
 /// The open ports of a scenario. Dropping it closes them.
 #[derive(Default)]
@@ -80,7 +80,7 @@ struct RelayRoute {
     /// The address of the master's pod at the last poll. `None` for the port of a Service.
     master: Option<SocketAddr>,
     /// Announces each server that is no longer master, so that the connections to it are closed.
-    deposed: broadcast::Sender<SocketAddr>,
+    former_masters: broadcast::Sender<SocketAddr>,
 }
 
 impl RelayRoute {
@@ -89,7 +89,7 @@ impl RelayRoute {
     fn redirect(&mut self, endpoint: Endpoint, master: Option<SocketAddr>) {
         self.endpoint = endpoint;
         let Some(former) = std::mem::replace(&mut self.master, master) else { return };
-        if Some(former) != master && self.deposed.send(former).is_err() {
+        if Some(former) != master && self.former_masters.send(former).is_err() {
             tracing::debug!("the former master has no connection");
         }
     }
@@ -138,11 +138,11 @@ pub(super) async fn port_of_service(world: &mut World, name: &str) -> StepResult
             world.stage.require_may_start(&workload.object.key())?;
         }
     }
-    port_of(world, &manifests, service, port).await
+    port_of_service_port(world, &manifests, service, port).await
 }
 
 /// Returns the loopback address for this port of the Service.
-pub(super) async fn port_of(
+pub(super) async fn port_of_service_port(
     world: &mut World,
     manifests: &ManifestSet,
     service: &Object,
@@ -219,10 +219,10 @@ async fn listen(
     let address = listener.local_addr().map_err(cannot_open)?;
     world.evidence().timeline("port", json!({ "address": address, "to": key }));
 
-    let former_masters = broadcast::Sender::new(DEPOSED_CAPACITY);
+    let former_masters = broadcast::Sender::new(FORMER_MASTERS_CAPACITY);
     let (route, route_receiver) =
-        watch::channel(RelayRoute { client, endpoint, master: None, deposed: former_masters });
-    let has_connected = Arc::clone(world.grounds.reached.get_or_insert_default());
+        watch::channel(RelayRoute { client, endpoint, master: None, former_masters });
+    let has_connected = Arc::clone(world.premises.own_code_connected.get_or_insert_default());
     let accepting = accept(listener, route_receiver, has_connected, world.evidence().clone());
 
     let ports = world.state.get_mut::<LoopbackPorts>();
@@ -334,7 +334,7 @@ fn through_sentinels(run: &SurvivalRun, login: &Endpoint) -> Option<Endpoint> {
         return None;
     }
     let (_, monitor) =
-        view_before_faults.monitors().find(|(_, monitor)| monitor.names(first_master))?;
+        view_before_faults.monitors().find(|(_, monitor)| monitor.points_to(first_master))?;
 
     let sentinels: Vec<Endpoint> = view_now
         .sentinels()
@@ -377,7 +377,7 @@ async fn relay(socket: TcpStream, route: RelayRoute, evidence: Evidence) {
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "replies may be delayed");
     }
-    let former_masters = route.deposed.subscribe();
+    let former_masters = route.former_masters.subscribe();
     if let Err(error) = route.client.relay(socket, &route.endpoint, former_masters).await {
         evidence.timeline("port", json!({ "error": error.to_string() }));
     }

@@ -31,7 +31,7 @@ struct RustStepRegistry {
 /// The input of one call of a Rust step.
 pub(crate) struct StepInvocation {
     /// Sends the requests of the function to its scenario.
-    pub(crate) asks: UnboundedSender<PendingRequest>,
+    pub(crate) requests: UnboundedSender<PendingRequest>,
     /// The value of each parameter of the step's expression.
     pub(crate) arguments: Vec<String>,
     pub(crate) doc_string: Option<String>,
@@ -211,7 +211,7 @@ fn replaced_step_texts(system: &System) -> Vec<String> {
     let mut texts = Vec::new();
     for scenario in guarantees.flat_map(|guarantee| &guarantee.scenarios) {
         for (index, step) in scenario.steps.iter().enumerate() {
-            if let Some(line) = scenario.lines(index).pop()
+            if let Some(line) = scenario.source_lines(index).pop()
                 && line.text != step.value
             {
                 texts.push(line.text);

@@ -39,7 +39,7 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 thread_local! {
     /// Takes the message and the location of each panic to the scenario. It is set only on a worker
     /// thread and on the threads of its runtime.
-    static PANICS: RefCell<Option<UnboundedSender<String>>> = const { RefCell::new(None) };
+    static PANIC_SENDER: RefCell<Option<UnboundedSender<String>>> = const { RefCell::new(None) };
 }
 
 /// One call that the worker thread is to make.
@@ -53,9 +53,9 @@ struct StepJob {
 pub(super) struct StepWorker {
     jobs: UnboundedSender<StepJob>,
     /// Each function gets a clone of this sender, with which it sends requests to the scenario.
-    question_sender: UnboundedSender<PendingRequest>,
+    request_sender: UnboundedSender<PendingRequest>,
     /// The requests of the running function, such as to run a built-in step.
-    pub(super) questions: UnboundedReceiver<PendingRequest>,
+    pub(super) requests: UnboundedReceiver<PendingRequest>,
     panics: UnboundedReceiver<String>,
     /// This channel closes once the thread has dropped the state of the steps.
     ended: oneshot::Receiver<()>,
@@ -76,7 +76,7 @@ impl StepWorker {
         spawned.map_err(|error| {
             Failure::broken(format!("the thread for steps in Rust does not start: {error}"))
         })?;
-        Ok(Self { jobs, question_sender: request_sender, questions: requests, panics, ended })
+        Ok(Self { jobs, request_sender, requests, panics, ended })
     }
 
     /// Starts the function of the step, and returns a receiver for its result. Dropping the
@@ -87,7 +87,7 @@ impl StepWorker {
         step: &gherkin::Step,
     ) -> oneshot::Receiver<StepResult> {
         let invocation = StepInvocation {
-            asks: self.question_sender.clone(),
+            requests: self.request_sender.clone(),
             arguments: rust_step.arguments(&step.value),
             doc_string: step.docstring.as_deref().map(doc_string_body),
             table: step.table.as_ref().map(|table| table.rows.clone()).unwrap_or_default(),
@@ -112,7 +112,7 @@ impl StepWorker {
     /// Stops the thread. A thread that is blocked is left behind, and ends with the run.
     pub(super) async fn end(self) {
         drop(self.jobs);
-        drop(self.questions);
+        drop(self.requests);
         at_most(DROP_TIMEOUT, "the state of the steps to be dropped", self.ended).await;
     }
 }
@@ -126,7 +126,7 @@ fn doc_string_body(text: &str) -> String {
 
 /// The body of the worker thread, which has a Tokio runtime of its own.
 fn run_thread(jobs: UnboundedReceiver<StepJob>, panics: UnboundedSender<String>) {
-    let collect_panics = move || PANICS.set(Some(panics.clone()));
+    let collect_panics = move || PANIC_SENDER.set(Some(panics.clone()));
     collect_panics();
 
     let runtime = Builder::new_current_thread()
@@ -169,7 +169,7 @@ pub(crate) fn record_panic(panic: &PanicHookInfo<'_>) {
     let location = panic.location().map(|location| format!(" (at {location})")).unwrap_or_default();
     let text = format!("{}{location}", panic.payload_as_str().unwrap_or("the step panicked"));
 
-    let sender = PANICS.try_with(|sender| sender.borrow().clone()).ok().flatten();
+    let sender = PANIC_SENDER.try_with(|sender| sender.borrow().clone()).ok().flatten();
     let is_delivered = sender.is_some_and(|sender| sender.send(text).is_ok());
     if !is_delivered {
         tracing::debug!("the thread that panicked belongs to no running scenario");

@@ -65,7 +65,7 @@ fn candidates(
         candidates.push(HintCandidate { keyword: step.keyword_name(), expression });
     }
     for step in documented_steps(built_ins) {
-        let expression = spelled_like(written_shape, &step.expression);
+        let expression = with_nearest_forms(written_shape, &step.expression);
         candidates.push(HintCandidate { keyword: step.keyword, expression });
     }
     candidates
@@ -105,7 +105,7 @@ fn similarity(written_shape: &str, expression: &str) -> f64 {
 
 /// Replaces each parameter that has several forms, such as `{victim}`, by the form that is most
 /// similar to the written step.
-fn spelled_like(written_shape: &str, expression: &str) -> String {
+fn with_nearest_forms(written_shape: &str, expression: &str) -> String {
     let forms_by_parameter = GRAMMAR.choices(expression);
     if forms_by_parameter.is_empty() {
         return expression.to_owned();
@@ -122,7 +122,7 @@ fn spelled_like(written_shape: &str, expression: &str) -> String {
     }
 
     // A form may have parameters of its own.
-    spelled_like(written_shape, &with_forms(expression, &chosen_forms))
+    with_nearest_forms(written_shape, &with_forms(expression, &chosen_forms))
 }
 
 /// Returns the index of the form that makes the expression most similar to the written step, for

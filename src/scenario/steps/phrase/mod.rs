@@ -16,7 +16,7 @@ use crate::{
         built_in::BuiltIns,
         spec::definitions::{self, Definition},
     },
-    scenario::steps::{Failure, StepFunction, StepResult, codegen::PATTERNS},
+    scenario::steps::{Failure, StepFunction, StepResult, codegen::PARAMETER_PATTERNS},
     verdicts::finding::Fix,
 };
 use cucumber::gherkin;
@@ -139,7 +139,7 @@ fn expression_of_pattern(pattern: &str) -> String {
     }
 
     // Restore the parameter types that this crate adds, such as `{victim}`.
-    for (name, pattern) in PATTERNS.iter() {
+    for (name, pattern) in PARAMETER_PATTERNS.iter() {
         text = text.replace(&format!("({pattern})"), &format!("{{{name}}}"));
     }
 

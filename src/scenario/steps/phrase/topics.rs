@@ -9,7 +9,7 @@ use std::path::Path;
 /// A part is the expression of one step, or it is a file or folder below a folder `steps` and
 /// stands for all steps there. A step that is listed by its expression is not listed again with its
 /// file.
-static GENERAL: &[StepTopic] = &[
+static GENERAL_TOPICS: &[StepTopic] = &[
     (
         "Start",
         &[
@@ -149,7 +149,7 @@ pub(super) const ALIASES: StepTopic = ("Aliases", &["aliases.rs"]);
 /// Returns all topics in order: the general ones, those of the built-in systems (the example
 /// deployments that ship with this tool), and the aliases.
 pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = StepTopic> {
-    GENERAL
+    GENERAL_TOPICS
         .iter()
         .chain(built_ins.systems().flat_map(|system| system.topics))
         .copied()

@@ -35,11 +35,11 @@ const STREAM_ENTRIES: u64 = 10;
 
 /// Redis must buffer the replies that a client does not read. A step adds this many bytes of such
 /// unread replies at a time.
-const UNREAD_STEP: u64 = 16 << 20;
+const UNREAD_BYTES_INCREMENT: u64 = 16 << 20;
 /// Redis must survive this many bytes of unread replies.
-const UNREAD_GUARANTEED: u64 = 64 << 20;
+const GUARANTEED_UNREAD_BYTES: u64 = 64 << 20;
 /// The most bytes of unread replies that are tried.
-const UNREAD_MAX: u64 = 512 << 20;
+const MAX_UNREAD_BYTES: u64 = 512 << 20;
 
 /// The database that the steps fill.
 const DATABASE: u64 = 0;
@@ -94,15 +94,15 @@ impl PressureOutcome {
 struct RedisExit {
     /// The bytes of unread replies that clients held, or were about to hold. 0 while keys were
     /// still being written.
-    unread: u64,
+    unread_bytes: u64,
     /// `state.terminated.reason` of its container, such as `OOMKilled`.
     reason: String,
 }
 
 impl RedisExit {
     /// Says when Redis exited, as part of a sentence.
-    fn when(&self) -> String {
-        match self.unread {
+    fn describe_moment(&self) -> String {
+        match self.unread_bytes {
             0 => "while the store was filled".into(),
             bytes => format!("with {} MB of unread replies", megabytes(bytes)),
         }
@@ -450,7 +450,7 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
     // The prefix marks a note that contradicts a claim of the document under test.
     world.stage.note(format!(
         "{}Redis evicts whole streams, never their old entries",
-        crate::verdicts::REFUTED
+        crate::verdicts::REFUTED_PREFIX
     ));
     Ok(())
 }
@@ -513,8 +513,8 @@ async fn require_full_memory(world: &mut World, endpoint: &Endpoint, maxmemory: 
     Ok(())
 }
 
-/// Leaves more and more replies unread, until Redis exits or [`UNREAD_MAX`] is reached. Returns
-/// `None` if Redis survives.
+/// Leaves more and more replies unread, until Redis exits or [`MAX_UNREAD_BYTES`] is reached.
+/// Returns `None` if Redis survives.
 async fn hold_unread_replies(
     client: &Client,
     endpoint: &Endpoint,
@@ -524,9 +524,9 @@ async fn hold_unread_replies(
     let mut stalled_connections = Vec::new();
     let mut unread_bytes = 0;
     let mut exit = None;
-    while exit.is_none() && unread_bytes < UNREAD_MAX {
-        let connection = client.hold(endpoint, UNREAD_STEP).await;
-        unread_bytes += UNREAD_STEP;
+    while exit.is_none() && unread_bytes < MAX_UNREAD_BYTES {
+        let connection = client.hold(endpoint, UNREAD_BYTES_INCREMENT).await;
+        unread_bytes += UNREAD_BYTES_INCREMENT;
         exit = await_answer_or_exit(run, master, unread_bytes).await?;
         // An error of the client counts only if Redis still runs.
         if exit.is_none() {
@@ -567,7 +567,7 @@ async fn poll_exit(
             Some((reason, _exit_code)) => reason.clone(),
             None => "the kubelet reports no reason".to_owned(),
         };
-        return Ok(Look::Ready(Some(RedisExit { unread: unread_bytes, reason })));
+        return Ok(Look::Ready(Some(RedisExit { unread_bytes, reason })));
     }
     if master_now.answers() && master_now.run_id == master_before.run_id {
         return Ok(Look::Ready(None));
@@ -590,21 +590,22 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> StepResult {
     let Some(exit) = &recorded_pressure(world)?.exit else { return Ok(()) };
     // Redis need not survive more than the guaranteed bytes, so the reason for such an exit does
     // not matter. A shell that wraps a killed Redis exits with a reason of its own.
-    if exit.unread > UNREAD_GUARANTEED {
+    if exit.unread_bytes > GUARANTEED_UNREAD_BYTES {
         return Ok(());
     }
     if exit.reason != "OOMKilled" {
         return Err(Failure::broken(format!(
             "{}, Redis ended for another reason than memory: {}",
-            exit.when(),
+            exit.describe_moment(),
             exit.reason
         )));
     }
 
     // The second title replaces the first, unless it turns out too long.
-    let failure = Failure::violated(format!("{} Redis ended: {}", exit.when(), exit.reason))
-        .titled("Redis was ended while its memory filled")
-        .titled(&format!("Redis ended while its memory filled: {}", exit.reason));
+    let failure =
+        Failure::violated(format!("{} Redis ended: {}", exit.describe_moment(), exit.reason))
+            .titled("Redis was ended while its memory filled")
+            .titled(&format!("Redis ended while its memory filled: {}", exit.reason));
     Err(failure.pointing_to(world.stage.place_of_field("/resources/limits/memory")))
 }
 
@@ -614,14 +615,18 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> StepResult {
 async fn it_is_told_when_redis_dies(world: &mut World) -> StepResult {
     let note = match &recorded_pressure(world)?.exit {
         Some(exit) if exit.reason == "OOMKilled" => {
-            format!("killed for memory {} over a full, fragmented store", exit.when())
+            format!("killed for memory {} over a full, fragmented store", exit.describe_moment())
         }
         Some(exit) => {
-            format!("ended ({}) {} over a full, fragmented store", exit.reason, exit.when())
+            format!(
+                "ended ({}) {} over a full, fragmented store",
+                exit.reason,
+                exit.describe_moment()
+            )
         }
         None => format!(
             "not killed for memory with {} MB of unread replies over a full, fragmented store",
-            megabytes(UNREAD_MAX)
+            megabytes(MAX_UNREAD_BYTES)
         ),
     };
     world.stage.note(note);

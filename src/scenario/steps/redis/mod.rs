@@ -31,7 +31,7 @@ use crate::{
         wordings::Logged,
     },
     targets::{ContainerRef, Target},
-    verdicts::REFUTED,
+    verdicts::REFUTED_PREFIX,
 };
 use cucumber::{given, then, when};
 use serde_json::Value;
@@ -127,9 +127,9 @@ declare!(redis_runs: StartsRedis, TakesManifestsAsWritten);
 /// replicas, Sentinels, a Cluster and Compose.
 #[given("Redis runs")]
 pub(super) async fn redis_runs(world: &mut World) -> StepResult {
-    let manifests = world.stage.take_set(BASE_MANIFESTS).await?;
+    let manifests = world.stage.load_set(BASE_MANIFESTS).await?;
     world.stage.apply(&manifests.objects).await?;
-    world.redis_becomes_ready(None).await
+    world.await_redis_ready(None).await
 }
 
 declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten, Names(1, "Redis"));
@@ -137,7 +137,7 @@ declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten, Names(1, "Redis"
 /// service.
 #[given(expr = "Redis {string} runs")]
 async fn this_redis_runs(world: &mut World, name: String) -> StepResult {
-    let manifests = world.stage.take_set(BASE_MANIFESTS).await?;
+    let manifests = world.stage.load_set(BASE_MANIFESTS).await?;
     let roles = world.stage.roles()?;
     let chosen_workload = names::redis(&manifests, &roles, &name)?.key();
     // Later steps find the chosen Redis by its index among all Redis of the manifests.
@@ -145,7 +145,7 @@ async fn this_redis_runs(world: &mut World, name: String) -> StepResult {
         roles.redis.iter().position(|redis| redis.server.id.workload == chosen_workload);
 
     world.stage.apply(&manifests.objects).await?;
-    world.redis_becomes_ready(None).await
+    world.await_redis_ready(None).await
 }
 
 declare!(the_manifests_are_applied: AppliesManifests, TakesManifestsAsWritten);
@@ -153,7 +153,7 @@ declare!(the_manifests_are_applied: AppliesManifests, TakesManifestsAsWritten);
 /// all.
 #[when("the manifests are applied")]
 async fn the_manifests_are_applied(world: &mut World) -> StepResult {
-    let manifests = world.stage.take_set(BASE_MANIFESTS).await?;
+    let manifests = world.stage.load_set(BASE_MANIFESTS).await?;
     world.stage.apply(&manifests.objects).await
 }
 
@@ -412,7 +412,7 @@ fn is_read_only_mount(data: &Data, path: &str) -> bool {
 #[then("the log shows that Redis saved nothing at shutdown")]
 async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> StepResult {
     // The data directory is gone with the container, so only the log can show a snapshot.
-    world.redis_becomes_ready(None).await?;
+    world.await_redis_ready(None).await?;
     require_no_snapshot_on_shutdown(world).await?;
 
     // Redis was killed if SIGTERM did not stop it within the grace period. `update_fault` only
@@ -596,7 +596,7 @@ fn find_server_status(statuses: &str) -> Result<String, String> {
     for status in statuses.split("Name:\t").skip(1) {
         let name = status.lines().next().unwrap_or_default();
         // While it saves, Redis has a child with the same name. The first one is the server.
-        if products::is_redis_with(name, "-server") {
+        if products::is_redis_with_suffix(name, "-server") {
             return Ok(status.to_owned());
         }
         other_names.push(name);
@@ -649,7 +649,11 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> StepResult {
 
     let is_bare_name = !host.contains(['.', ':']);
     let is_unknown_service = is_bare_name
-        && world.stage.written()?.of_kind("Service").all(|service| !service.is_called(host));
+        && world
+            .stage
+            .written_manifests()?
+            .of_kind("Service")
+            .all(|service| !service.is_called(host));
     if is_unknown_service {
         return Err(failure
             .titled(&format!("PING gets no PONG: no Service is named {host}"))
@@ -663,7 +667,7 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> StepResult {
 #[then("Redis does not start for lack of permission, unless it runs as root or has an fsGroup")]
 async fn redis_may_not_write(world: &mut World) -> StepResult {
     if can_write_to_root_owned_volume(world)? {
-        world.redis_becomes_ready(None).await?;
+        world.await_redis_ready(None).await?;
         world.stage.note(
             "the document's change alone is enough here: root or a group of the pod may write to \
              a fresh volume",
@@ -679,7 +683,7 @@ async fn redis_may_not_write(world: &mut World) -> StepResult {
     settings::await_exit_with_log(world, expected_text).await?;
 
     world.stage.note(format!(
-        "{REFUTED}persistence takes more than one change; without fsGroup Redis cannot write to a \
+        "{REFUTED_PREFIX}persistence takes more than one change; without fsGroup Redis cannot write to a \
          new volume"
     ));
     Ok(())
@@ -689,7 +693,7 @@ async fn redis_may_not_write(world: &mut World) -> StepResult {
 /// section of its own.
 #[then(expr = "this refutes the document: {string}")]
 async fn this_refutes_the_document(world: &mut World, refutation: String) -> StepResult {
-    world.stage.note(format!("{REFUTED}{refutation}"));
+    world.stage.note(format!("{REFUTED_PREFIX}{refutation}"));
     Ok(())
 }
 
@@ -700,7 +704,7 @@ fn can_write_to_root_owned_volume(world: &World) -> StepResult<bool> {
     let redis = world.stage.redis()?;
     let number_at = |pointer: &str| object.json.pointer(pointer).and_then(Value::as_u64);
 
-    let pod_context = format!("{}/spec/securityContext", redis.template);
+    let pod_context = format!("{}/spec/securityContext", redis.template_pointer);
     let fs_group = number_at(&format!("{pod_context}/fsGroup"));
     let pod_user = number_at(&format!("{pod_context}/runAsUser"));
     let container_user =

@@ -112,7 +112,7 @@ pub(in crate::scenario::steps) async fn await_settled(
 /// Waits until the pods agree on their masters. The timeout includes `down_after`, the time that it
 /// takes to notice a lost master.
 async fn await_agreement(world: &mut World, down_after: Duration) -> StepResult<Rc<SurvivalRun>> {
-    let timeout = world.stage.start_limit()? + down_after + DISCOVERY_TIME;
+    let timeout = world.stage.start_timeout()? + down_after + DISCOVERY_TIME;
     let run = world.run().await?;
 
     // Without a fault, the pods have already had that time during the start, so only the timeouts
@@ -137,7 +137,7 @@ async fn await_exact_member_counts(world: &mut World) -> StepResult<Rc<SurvivalR
     let failure = failure
         .titled("a Sentinel counts other replicas or Sentinels than there are")
         .standing_at(world.stage.place_of_monitor());
-    Err(diagnose::miscounted(world, &run, failure).await)
+    Err(diagnose::explain_wrong_member_count(world, &run, failure).await)
 }
 
 async fn poll_member_counts(run: &SurvivalRun) -> StepResult<Look<()>> {
@@ -172,7 +172,7 @@ pub(in crate::scenario::steps) async fn require_all_writes(
     let mut failures = Vec::new();
     for redis in &instances {
         let comparison = run.deployment.client.compare(ledger, &redis.endpoint).await?;
-        let comparison = world.engine.compared.insert(comparison);
+        let comparison = world.engine.last_comparison.insert(comparison);
         if !comparison.is_whole() {
             let message = format!("{} does not have what clients wrote: {comparison}", redis.name);
             let title = format!("on {}, {}", redis.name, comparison.summary());
@@ -200,7 +200,7 @@ async fn await_replication(world: &mut World, run: &SurvivalRun) -> StepResult {
         .await;
     match outcome {
         Ok(()) => Ok(()),
-        Err(failure) => Err(diagnose::not_in_sync(world, run, failure).await),
+        Err(failure) => Err(diagnose::explain_lagging_replica(world, run, failure).await),
     }
 }
 
@@ -322,13 +322,15 @@ fn all_follow_one_master(run: &SurvivalRun) -> bool {
 /// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
 #[given(expr = "a snapshot of the master takes {int} seconds, as that of a large cache does")]
 async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> StepResult {
-    let reply = world.in_database(0, &["DBSIZE"]).await?;
+    let reply = world.command_in_database(0, &["DBSIZE"]).await?;
     let Some(keys @ 1..) = reply.as_u64() else {
         return Err(Failure::broken(format!("its cache has {reply} keys")));
     };
 
     let microseconds_per_key = (seconds * 1_000_000 / keys).to_string();
-    world.in_database(0, &["CONFIG", "SET", "rdb-key-save-delay", &microseconds_per_key]).await?;
+    world
+        .command_in_database(0, &["CONFIG", "SET", "rdb-key-save-delay", &microseconds_per_key])
+        .await?;
     Ok(())
 }
 
@@ -407,7 +409,7 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> StepResul
             let failure = Failure::violated(format!("{} is Redis {version}", member.name))
                 .titled(&format!("{} runs Redis {version}, which is too old", member.name))
                 .pointing_to(world.stage.place_of_field("/image"))
-                .held_against(unknown_version.clone());
+                .skipped_if_explained_by(unknown_version.clone());
             failures.push(failure);
         }
         world.stage.note(format!("Redis {version}"));
@@ -437,7 +439,7 @@ fn check_image_tag(world: &mut World, wanted: &str) -> StepResult<Option<Assumpt
     }
 
     let tag = if is_redis_image { container.image.tag.as_deref().unwrap_or_default() } else { "" };
-    if is_before(tag, wanted) {
+    if is_tag_older_than(tag, wanted) {
         return Err(Failure::violated(format!("the image is Redis {tag}"))
             .titled(&format!("the image has Redis {tag}, which is too old"))
             .pointing_to(world.stage.place_of_field("/image")));
@@ -451,14 +453,14 @@ fn check_image_tag(world: &mut World, wanted: &str) -> StepResult<Option<Assumpt
         // either.
         world
             .stage
-            .assumed
+            .assumptions
             .add(Assumption { effect: VerdictEffect::Decides, ..assumption.clone() });
     }
     Ok(Some(assumption))
 }
 
 /// Whether every version that the tag can mean is older than `wanted`. `7` means the latest 7.x.
-fn is_before(tag: &str, wanted: &str) -> bool {
+fn is_tag_older_than(tag: &str, wanted: &str) -> bool {
     let tag = tag_numbers(tag);
     tag.iter().lt(version_numbers(wanted).iter().take(tag.len()))
 }
@@ -479,10 +481,14 @@ mod tests {
     #[test]
     fn a_tag_is_too_old_only_if_all_its_versions_are() {
         assert!(
-            ["6", "6.2-alpine", "7.0-alpine3.20", "7.0.15"].iter().all(|tag| is_before(tag, "7.2"))
+            ["6", "6.2-alpine", "7.0-alpine3.20", "7.0.15"]
+                .iter()
+                .all(|tag| is_tag_older_than(tag, "7.2"))
         );
         assert!(
-            !["7-alpine", "7.2", "7.2.4", "8", "alpine"].iter().any(|tag| is_before(tag, "7.2"))
+            !["7-alpine", "7.2", "7.2.4", "8", "alpine"]
+                .iter()
+                .any(|tag| is_tag_older_than(tag, "7.2"))
         );
     }
 }

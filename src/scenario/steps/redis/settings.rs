@@ -32,10 +32,11 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Directives for which a later line adds to an earlier one instead of replacing it.
-const ADDITIVE: [&str; 4] = ["include", "loadmodule", "rename-command", "user"];
+const ADDITIVE_DIRECTIVES: [&str; 4] = ["include", "loadmodule", "rename-command", "user"];
 /// Settings whose value is one of a few fixed words, so that it can be compared with what Redis
 /// reports.
-const CHOICES: [&str; 4] = ["appendfsync", "loglevel", "repl-diskless-load", "shutdown-on-sigterm"];
+const CHOICE_SETTINGS: [&str; 4] =
+    ["appendfsync", "loglevel", "repl-diskless-load", "shutdown-on-sigterm"];
 
 /// Returns the content of every file in the ConfigMaps of the manifests.
 fn config_map_files(manifests: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
@@ -50,7 +51,7 @@ fn config_map_files(manifests: &mut ManifestSet) -> impl Iterator<Item = &mut Va
 /// Pastes lines of `redis.conf` into the manifests. Each line replaces the lines with the same
 /// directive in the first ConfigMap file that has any. If no file has the directive, the line
 /// becomes a command-line option of Redis.
-fn paste(manifests: &mut ManifestSet, text: &str) -> StepResult {
+fn paste_settings(manifests: &mut ManifestSet, text: &str) -> StepResult {
     for line in text.lines().filter(|line| !line.is_empty()) {
         let directive = line.split(' ').next().unwrap_or_default();
         let Some(file) = config_map_files(manifests).find(|file| has_directive(file, directive))
@@ -97,7 +98,9 @@ fn add_as_option(manifests: &mut ManifestSet, line: &str) -> StepResult {
 /// line, this adds the line once more, as its last flag.
 fn override_flags(manifests: &mut ManifestSet, line: &str) -> StepResult {
     let mut words = line.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
-    let Some(name) = words.next().filter(|name| !ADDITIVE.contains(name)) else { return Ok(()) };
+    let Some(name) = words.next().filter(|name| !ADDITIVE_DIRECTIVES.contains(name)) else {
+        return Ok(());
+    };
     let values: Vec<&str> = words.collect();
 
     let flag = format!("--{name}");
@@ -145,7 +148,7 @@ async fn apply_with_settings(world: &mut World, variant: &str, step: &gherkin::S
     let Some(text) = step.docstring.as_deref() else {
         return Err(Failure::broken("the feature quotes no settings"));
     };
-    world.stage.apply_changed(variant, |_, manifests| paste(manifests, text)).await
+    world.stage.apply_changed(variant, |_, manifests| paste_settings(manifests, text)).await
 }
 
 /// Waits for a Redis that has exited with this text in its log.
@@ -154,7 +157,7 @@ pub(in crate::scenario::steps) async fn await_exit_with_log(
     text: &str,
 ) -> StepResult {
     let redis = world.stage.redis()?;
-    let timeout = world.stage.start_limit()?;
+    let timeout = world.stage.start_timeout()?;
 
     let poll = async |target: &dyn Target| poll_exit_log(target, &redis, text).await;
     let line = world.stage.watch(timeout, format!("a Redis that ends with {text:?}"), poll).await?;
@@ -202,14 +205,14 @@ fn normalize(value: &str) -> String {
 fn is_comparable(name: &str, value: &str) -> bool {
     let is_plain = ["", "yes", "no"].contains(&value)
         || roles::bytes(value).is_some()
-        || CHOICES.contains(&name);
+        || CHOICE_SETTINGS.contains(&name);
     is_plain && !mentions(name, &[SecretKind::Password, SecretKind::Auth])
 }
 
 /// Waits for Redis and confirms the settings in the step's doc string. A start script may have
 /// overridden them.
 async fn await_redis_with_settings(world: &mut World, step: &gherkin::Step) -> StepResult {
-    world.redis_becomes_ready(None).await?;
+    world.await_redis_ready(None).await?;
     world.confirm_variant().await?;
 
     let text = step.docstring.as_deref().unwrap_or_default();
@@ -432,11 +435,12 @@ mod tests {
         let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: a }\ndata: { redis.conf: \
                     \"maxmemory 1gb\\nmaxmemory-policy noeviction\\n\" }\n";
         let mut set = ManifestSet::parse(text, std::path::Path::new("a.yaml")).expect("manifests");
-        paste(&mut set, "\nmaxmemory 4gb  # more\n").unwrap_or_else(|failure| panic!("{failure}"));
+        paste_settings(&mut set, "\nmaxmemory 4gb  # more\n")
+            .unwrap_or_else(|failure| panic!("{failure}"));
         assert_eq!(
             set.objects[0].json["data"]["redis.conf"],
             "maxmemory 4gb  # more\nmaxmemory-policy noeviction\n"
         );
-        assert!(paste(&mut set, "appendonly no").is_err());
+        assert!(paste_settings(&mut set, "appendonly no").is_err());
     }
 }

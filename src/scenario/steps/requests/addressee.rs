@@ -31,9 +31,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The Redis or Sentinel instances that get a request.
 pub(super) struct Receivers {
-    pub(super) all: Vec<ServerInstance>,
+    pub(super) instances: Vec<ServerInstance>,
     /// A message that says how many instances are running, if they are fewer than expected.
-    pub(super) missing: Option<String>,
+    pub(super) missing_message: Option<String>,
 }
 
 /// Returns the instances that the addressee means. Waits up to `timeout` until all of them run and
@@ -77,7 +77,7 @@ pub(super) async fn receivers(
         .iter()
         .map(|member| ServerInstance::from_member(&run, member))
         .collect::<StepResult<_>>()?;
-    Ok(Receivers { all: instances, missing })
+    Ok(Receivers { instances, missing_message: missing })
 }
 
 /// Waits until the masters are back after a fault from which Redis recovers by itself, because a
@@ -119,12 +119,14 @@ fn addressed_members(
     match addressee {
         Addressee::Master | Addressee::EachMaster => Ok(masters(run, view)),
         Addressee::OldMaster => old_master(run, view),
-        Addressee::EachRedis => Ok(members_not_held(run, view, ServerProgram::Redis)),
+        Addressee::EachRedis => Ok(members_without_lasting_fault(run, view, ServerProgram::Redis)),
         Addressee::EachReplica => replicas(run, view),
         Addressee::EachSentinel if ServerProgram::Sentinel.expected_pods(run) == 0 => {
             Err(Failure::absent("no container runs Sentinel"))
         }
-        Addressee::EachSentinel => Ok(members_not_held(run, view, ServerProgram::Sentinel)),
+        Addressee::EachSentinel => {
+            Ok(members_without_lasting_fault(run, view, ServerProgram::Sentinel))
+        }
         Addressee::Named(name) | Addressee::Workload(name) => Ok(named_members(run, view, name)),
         Addressee::Service(name) => Err(Failure::broken(format!(
             "the Service {name} may lead to any of its pods; name a workload, or write: each Redis"
@@ -169,7 +171,7 @@ impl ServerProgram {
 }
 
 /// Returns each Redis or each Sentinel, except those that are under a lasting fault.
-fn members_not_held(
+fn members_without_lasting_fault(
     run: &SurvivalRun,
     view: &HealthView,
     program: ServerProgram,
@@ -195,7 +197,7 @@ fn members_not_held(
 /// no replicas.
 fn replicas(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
     let AddressedMembers { mut running, expected, .. } =
-        members_not_held(run, view, ServerProgram::Redis);
+        members_without_lasting_fault(run, view, ServerProgram::Redis);
     let masters = run.shard_masters();
     if ServerProgram::Redis.expected_pods(run) <= masters.len() {
         return Err(Failure::skipped(
@@ -278,7 +280,7 @@ async fn run_for_server(
 ) -> StepResult<Rc<SurvivalRun>> {
     let own_run = world.run().await?;
     let roles = world.stage.roles()?;
-    for run in std::iter::once(&own_run).chain(&world.engine.others) {
+    for run in std::iter::once(&own_run).chain(&world.engine.other_runs) {
         if run.deployment.servers.iter().any(|server| matches(&server.role)) {
             return Ok(Rc::clone(run));
         }
@@ -297,7 +299,7 @@ async fn start_other_run(world: &mut World, redis: &roles::Redis) -> StepResult<
     plan.redis = redis.clone();
     let target = world.stage.target().await?;
     let client = world.client().await?;
-    let start_timeout = world.stage.start_limit()?;
+    let start_timeout = world.stage.start_timeout()?;
 
     let run =
         Rc::new(Box::pin(SurvivalRun::start(plan, target, client, Some(start_timeout))).await?);
@@ -310,7 +312,7 @@ async fn start_other_run(world: &mut World, redis: &roles::Redis) -> StepResult<
             .titled(&format!("{} is not ready", container.workload)));
     }
 
-    world.engine.others.push(Rc::clone(&run));
+    world.engine.other_runs.push(Rc::clone(&run));
     Ok(run)
 }
 
@@ -324,8 +326,11 @@ pub(super) async fn service_endpoint(
     let manifests = world.stage.set()?;
     let roles = world.stage.roles()?;
     let bare_name = name.split_once(':').map_or(name, |(bare_name, _)| bare_name);
-    let service_object =
-        names::only("Service", bare_name, &manifests.of_kind("Service").collect::<Vec<_>>())?;
+    let service_object = names::find_unique(
+        "Service",
+        bare_name,
+        &manifests.of_kind("Service").collect::<Vec<_>>(),
+    )?;
     let key = service_object.key();
     let named_port = if bare_name == name { None } else { Some(service_port(&manifests, name)?) };
 

@@ -101,7 +101,7 @@ impl ErrorOrigin {
     pub(super) fn classify(error: &str, command: Option<&StepCommand>) -> Self {
         let error = error.to_lowercase();
         let is_nonexistent_command = command.is_some_and(|command| {
-            !command.is_module_command() && !StepCommand::is_name(&command.name())
+            !command.is_module_command() && !StepCommand::is_known_name(&command.name())
         });
         let is_refusal = starts_with_any(&error, &REFUSAL_CODES)
             || REFUSAL_WORDS.iter().any(|words| error.contains(words));
@@ -226,14 +226,14 @@ impl AnswerKind {
     }
 
     /// Whether the request is a script that calls `redis-cli`.
-    pub(super) fn has_cli(&self) -> bool {
-        matches!(self, Self::Script(script) if StepCommand::has_cli(script))
+    pub(super) fn calls_redis_cli(&self) -> bool {
+        matches!(self, Self::Script(script) if StepCommand::calls_redis_cli(script))
     }
 
     /// Whether the request is one of these Redis commands. Spaces separate the names, and `|`
     /// precedes a subcommand.
     pub(super) fn is_command(&self, names: &str) -> bool {
-        self.command().is_some_and(|command| command.is(names))
+        self.command().is_some_and(|command| command.is_one_of(names))
     }
 
     /// Returns how to interpret the answer as a whole: its unit, and the values that have a special
@@ -281,14 +281,14 @@ pub(in crate::scenario::steps) struct AnswerSource {
 
 impl AnswerSource {
     /// Builds an answer from a status and plain text.
-    pub(super) fn answer(&self, status: AnswerStatus, text: &str) -> RequestAnswer {
-        RequestAnswer { status, ..self.typed(TypedValue::from_text(text.trim())) }
+    pub(super) fn text_answer(&self, status: AnswerStatus, text: &str) -> RequestAnswer {
+        RequestAnswer { status, ..self.value_answer(TypedValue::from_text(text.trim())) }
     }
 
     /// Builds a successful answer with this value.
-    pub(super) fn typed(&self, value: TypedValue) -> RequestAnswer {
+    pub(super) fn value_answer(&self, value: TypedValue) -> RequestAnswer {
         RequestAnswer {
-            origin: self.clone(),
+            source: self.clone(),
             status: AnswerStatus::Result,
             text: value.text.clone(),
             value,
@@ -299,29 +299,29 @@ impl AnswerSource {
             is_of_removed_key: false,
             standard_error: String::new(),
             headers: Vec::new(),
-            took: Duration::ZERO,
+            duration: Duration::ZERO,
             is_expected_error: false,
         }
     }
 
     /// Builds the answer for the value of a setting. `None` means that Redis has no such setting.
-    pub(super) fn setting(&self, value: Option<&str>) -> RequestAnswer {
+    pub(super) fn setting_answer(&self, value: Option<&str>) -> RequestAnswer {
         let value = match value {
             None => TypedValue::new(Shape::Nothing, NIL),
             // A setting that is unset when it is empty holds text, even if that text is digits.
-            Some(text) if self.kind.meaning().nothing == AbsenceMarker::Unset("") => {
+            Some(text) if self.kind.meaning().absence_marker == AbsenceMarker::Unset("") => {
                 TypedValue::text(text)
             }
             Some(text) => TypedValue::from_reported(text),
         };
-        self.typed(value)
+        self.value_answer(value)
     }
 
     /// Builds the answer to a Redis command. Its value is the whole reply, except that `CONFIG GET`
     /// gives only the setting's value, and a scan gives only the items.
-    pub(super) fn reply(&self, command: &StepCommand, tree: &ReplyTree) -> RequestAnswer {
+    pub(super) fn reply_answer(&self, command: &StepCommand, tree: &ReplyTree) -> RequestAnswer {
         let scan_parts: &[ReplyTree] = match tree {
-            ReplyTree::List(parts) if command.cursor().is_some() => &parts[..],
+            ReplyTree::List(parts) if command.cursor_position().is_some() => &parts[..],
             _ => &[],
         };
         let layout = if scan_parts.is_empty() { command.layout() } else { None };
@@ -330,20 +330,20 @@ impl AnswerSource {
         let mut answer = match (scan_parts, &whole_reply.shape) {
             ([cursor, items], _) => self.scan_page(command, cursor, items),
             (_, Shape::Map(fields)) if command.setting().is_some() => {
-                self.setting(fields.first().map(|(_, value)| value.text.as_str()))
+                self.setting_answer(fields.first().map(|(_, value)| value.text.as_str()))
             }
-            _ => self.typed(whole_reply.clone()),
+            _ => self.value_answer(whole_reply.clone()),
         };
 
         // `ACL DRYRUN` reports a denial as ordinary text, which a step may also compare.
-        if command.is("ACL|DRYRUN") && whole_reply.text != "OK" {
+        if command.is_one_of("ACL|DRYRUN") && whole_reply.text != "OK" {
             answer.status = AnswerStatus::Error(ErrorOrigin::Request);
             answer.is_expected_error = true;
         }
 
         // With only the command and its subcommand, there is no count.
         let word_count = command.bytes().len();
-        let has_default_count = command.is("ACL|LOG SLOWLOG|GET") && word_count == 2;
+        let has_default_count = command.is_one_of("ACL|LOG SLOWLOG|GET") && word_count == 2;
         let may_be_cut =
             whole_reply.items().is_some_and(|entries| entries.len() == DEFAULT_LOG_ENTRIES);
         if has_default_count && may_be_cut {
@@ -376,7 +376,7 @@ impl AnswerSource {
             _ => {}
         }
 
-        let mut answer = self.typed(value);
+        let mut answer = self.value_answer(value);
         let is_whole_scan =
             command.begins_at_first_page() && cursor.to_resp2().text().as_deref() == Some("0");
         if !is_whole_scan {
@@ -388,7 +388,7 @@ impl AnswerSource {
     }
 
     /// Builds the answer of a shell command.
-    pub(super) fn output(
+    pub(super) fn shell_answer(
         &self,
         exit_code: i32,
         output: &str,
@@ -421,21 +421,24 @@ impl AnswerSource {
     /// is read like the reply that it prints.
     fn parse_output(&self, exit_code: i32, output: &str, standard_error: &str) -> RequestAnswer {
         if exit_code != 0 {
-            return self.answer(AnswerStatus::Exit(exit_code), &[output, standard_error].concat());
+            return self
+                .text_answer(AnswerStatus::Exit(exit_code), &[output, standard_error].concat());
         }
 
         let status =
-            if self.kind.has_cli() { status_of_cli(output) } else { AnswerStatus::Exit(0) };
-        let mut answer =
-            RequestAnswer { standard_error: standard_error.into(), ..self.answer(status, output) };
+            if self.kind.calls_redis_cli() { status_of_cli(output) } else { AnswerStatus::Exit(0) };
+        let mut answer = RequestAnswer {
+            standard_error: standard_error.into(),
+            ..self.text_answer(status, output)
+        };
 
         // `CONFIG GET` prints the name before the value, and nothing for an unknown setting.
         if let Some(name) = self.kind.setting() {
             if answer.text.is_empty() {
-                answer.value = self.setting(None).value;
+                answer.value = self.setting_answer(None).value;
             }
             if let Some(value) = answer.text.strip_prefix(&name) {
-                answer.value = self.setting(Some(value.trim())).value;
+                answer.value = self.setting_answer(Some(value.trim())).value;
                 answer.value.alias = Some(answer.text.clone());
             }
         }
@@ -480,7 +483,7 @@ fn why_output_is_incomplete(script: &str, output: &str) -> Option<&'static str> 
              with: is sent to Redis",
         );
     }
-    if command.cursor().is_some() && !output.starts_with("0\n") {
+    if command.cursor_position().is_some() && !output.starts_with("0\n") {
         return Some("this is only a part of the scan; send the command with: is sent to Redis");
     }
     None
@@ -505,7 +508,7 @@ fn parse_printed_list(output: &str) -> ReplyTree {
 /// The answer of one receiver to one request.
 #[derive(Clone, Debug)]
 pub(in crate::scenario::steps) struct RequestAnswer {
-    pub(in crate::scenario::steps) origin: AnswerSource,
+    pub(in crate::scenario::steps) source: AnswerSource,
     pub(in crate::scenario::steps) status: AnswerStatus,
     /// The whole answer as text.
     pub(in crate::scenario::steps) text: String,
@@ -528,7 +531,7 @@ pub(in crate::scenario::steps) struct RequestAnswer {
     /// The name and the value of each header of an HTTP response.
     pub(super) headers: Vec<(String, String)>,
     /// How long the request took, including the time to connect.
-    pub(super) took: Duration,
+    pub(super) duration: Duration,
     /// Whether a step has stated that this answer is not a success.
     pub(super) is_expected_error: bool,
 }
@@ -543,11 +546,11 @@ impl RequestAnswer {
             AnswerStatus::Error(_) | AnswerStatus::PrintedError(_) => "an error".into(),
             AnswerStatus::NoAnswer | AnswerStatus::NotSent => "no answer".into(),
         };
-        match &self.origin.kind {
+        match &self.source.kind {
             AnswerKind::Command(command) => {
-                format!("`{command}` at {} returned {status}", self.origin.title)
+                format!("`{command}` at {} returned {status}", self.source.title)
             }
-            _ => format!("{} returned {status}", self.origin.title),
+            _ => format!("{} returned {status}", self.source.title),
         }
     }
 

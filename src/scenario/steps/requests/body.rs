@@ -13,7 +13,7 @@ const MAX_DECODED_BYTES: u64 = 64 * 1024 * 1024;
 pub(super) fn to_answer(source: &AnswerSource, response: HttpAnswer) -> RequestAnswer {
     let without_body = RequestAnswer {
         headers: response.headers,
-        ..source.answer(AnswerStatus::Http(response.status), "")
+        ..source.text_answer(AnswerStatus::Http(response.status), "")
     };
 
     // The header lists the codings in the order in which they were applied.
@@ -31,7 +31,7 @@ pub(super) fn to_answer(source: &AnswerSource, response: HttpAnswer) -> RequestA
     let text = String::from_utf8_lossy(&body);
     let mut answer = RequestAnswer {
         headers: without_body.headers,
-        ..source.answer(without_body.status, &text)
+        ..source.text_answer(without_body.status, &text)
     };
     if text.contains('\0') {
         answer.incomplete_reason = Some("the body is no text; check its status or a header".into());

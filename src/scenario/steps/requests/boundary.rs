@@ -5,7 +5,7 @@
 //! should make a check pass.
 
 use super::{answer::AnswerKind, part::SelectedValue, truth::Truth, typed::Shape};
-use crate::base::products::mentions_redis_with;
+use crate::base::products::mentions_redis_with_suffix;
 
 /// Prefixes that turn a word into its opposite.
 const NEGATIONS: [&str; 9] = ["de", "dis", "in", "no", "non", "non-", "not-", "not_", "un"];
@@ -85,7 +85,7 @@ pub(super) fn stands_alone(
 /// Whether the text is about a version, such as `redis_version` or `redis:7`. There, `7` matches
 /// `7.2`.
 fn suggests_version(text: &str) -> bool {
-    text.contains("version") || mentions_redis_with(text, ":")
+    text.contains("version") || mentions_redis_with_suffix(text, ":")
 }
 
 /// Whether `wanted` occurs in `text` at the start of a word.

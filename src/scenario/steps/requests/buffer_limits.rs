@@ -16,7 +16,7 @@ const WORDS_PER_CLASS: usize = 4;
 
 /// Rewrites the step's comparison and the value that Redis `reported` to the same spelling, with
 /// sizes in bytes. Returns `None` if the comparison is not about the text of this setting.
-pub(super) fn in_bytes(
+pub(super) fn normalize_comparison(
     comparison: &CheckComparison,
     reported: &SelectedValue,
 ) -> Option<(CheckComparison, SelectedValue)> {

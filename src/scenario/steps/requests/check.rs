@@ -36,7 +36,7 @@ use std::time::{Duration, Instant};
 
 /// The shortest time between two repetitions of a request.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
-const SELF_FULFILLING: &str = "`within` repeated a command that changes its own answer; wait with \
+const SELF_FULFILLING_MESSAGE: &str = "`within` repeated a command that changes its own answer; wait with \
                                one that only reads, such as GET or LLEN";
 
 declare!(check: Lasts);
@@ -70,7 +70,7 @@ async fn check(
         return Err(Failure::unprepared_by("the request"));
     }
     // Record where the answers may differ from production, because a substitute ran for an image.
-    super::stand_in::record(world, &exchange.answers, Some(&check));
+    super::stand_in::record_assumptions(world, &exchange.answers, Some(&check));
 
     let outcome = match wait {
         Wait::No => exchange.judge_answers(&check, world),
@@ -83,13 +83,14 @@ async fn check(
         exchange.record(world);
     }
     // Add a caveat if the check selects a status whose counter is 0.
-    super::unused_status::record(world, &exchange.answers, &check);
+    super::unused_status::add_caveats(world, &exchange.answers, &check);
     let summary = outcome.map_err(|failure| weigh_other_causes(world, &check, failure))?;
 
     check_summary::store_summary(world, summary);
-    world.stage.assumed.extend(super::interpretation::assumptions(&check, &exchange.answers));
+    world.stage.assumptions.extend(super::interpretation::assumptions(&check, &exchange.answers));
     if checks_answers {
-        world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step, ..exchange });
+        world.state.get_mut::<Requests>().last =
+            Some(Exchange { step: world.step_index, ..exchange });
     }
     Ok(())
 }
@@ -106,7 +107,7 @@ async fn read_subject(
 
     let timeout = timeout_for_connection(world, Some(check));
     let answers = Box::pin(request.send(world, timeout)).await?;
-    Ok(Exchange { request, answers, step: world.step, precedes_rust_step: false })
+    Ok(Exchange { request, answers, step: world.step_index, precedes_rust_step: false })
 }
 
 /// Downgrades a violation that a missing cookie or a stalled machine may have caused.
@@ -130,7 +131,8 @@ pub(super) fn current_exchange(world: &World, selection: AnswerSelection) -> Ste
     let steps = &world.stage.case.scenario.steps;
     let last_exchange = world.state.get::<Requests>().last.clone();
     let Some(exchange) = last_exchange.filter(|exchange| is_current(world, exchange)) else {
-        let last_action = steps.iter().take(world.step).rfind(|step| step.ty != StepType::Then);
+        let last_action =
+            steps.iter().take(world.step_index).rfind(|step| step.ty != StepType::Then);
         return Err(no_answer(last_action));
     };
 
@@ -140,7 +142,7 @@ pub(super) fn current_exchange(world: &World, selection: AnswerSelection) -> Ste
 
 /// Whether only `Then` steps have run since the exchange.
 fn is_current(world: &World, exchange: &Exchange) -> bool {
-    let earlier_steps = world.stage.case.scenario.steps.iter().take(world.step);
+    let earlier_steps = world.stage.case.scenario.steps.iter().take(world.step_index);
     earlier_steps.skip(exchange.step + 1).all(|step| step.ty == StepType::Then)
 }
 
@@ -160,7 +162,7 @@ fn is_self_fulfilling(check: &StepCheck, answer: &RequestAnswer) -> bool {
         CheckComparison::Range(Some(_), None) => COUNTING,
         _ => return false,
     };
-    answer.status.is_success() && answer.origin.kind.is_command(commands)
+    answer.status.is_success() && answer.source.kind.is_command(commands)
 }
 
 /// The progress of a check with `within`, from one attempt to the next.
@@ -183,7 +185,7 @@ impl WithinAttempts {
     /// Fails if a check that holds now does not count as a pass.
     fn accept_success(&self) -> StepResult {
         if self.is_self_fulfilling {
-            return Err(Failure::broken(SELF_FULFILLING));
+            return Err(Failure::broken(SELF_FULFILLING_MESSAGE));
         }
 
         let spent = self.time_spent();
@@ -253,7 +255,7 @@ impl Exchange {
             first_request_took: self
                 .answers
                 .iter()
-                .map(|answer| answer.took)
+                .map(|answer| answer.duration)
                 .max()
                 .unwrap_or_default(),
             first_failure: None,

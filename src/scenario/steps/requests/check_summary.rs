@@ -12,7 +12,7 @@ use super::{
 use crate::{
     base::redact::{
         Redactor,
-        names::{ANY, mentions},
+        names::{ALL_SECRET_KINDS, mentions},
     },
     scenario::steps::{
         World,
@@ -90,8 +90,8 @@ pub(in crate::scenario::steps) fn to_short_line(text: &str, redactor: &Redactor)
 
 /// Describes an answer from which the check has selected no value.
 fn describe_without_value(check: &StepCheck, answer: &RequestAnswer) -> String {
-    if matches!(answer.origin.kind, AnswerKind::Missing(_)) {
-        return format!("no {}", answer.origin.title);
+    if matches!(answer.source.kind, AnswerKind::Missing(_)) {
+        return format!("no {}", answer.source.title);
     }
     match (&check.part, answer.status.code()) {
         (AnswerPart::Header(_), _) => format!("no such header among {}", answer.headers.len()),
@@ -107,7 +107,7 @@ fn describe_value(check: &StepCheck, answer: &RequestAnswer, actual: &SelectedVa
     let shape = &actual.value.shape;
     let text = &actual.value.text;
     let size = describe_size(shape, text);
-    if must_hide_value(check, &answer.origin.kind, actual) {
+    if must_hide_value(check, &answer.source.kind, actual) {
         return size;
     }
 
@@ -142,7 +142,8 @@ fn must_hide_value(check: &StepCheck, kind: &AnswerKind, actual: &SelectedValue)
         _ => false,
     };
     let is_header = matches!(check.part, AnswerPart::Header(_));
-    let may_be_secret = mentions(&actual.name, ANY) || source_may_hold_secret || is_header;
+    let may_be_secret =
+        mentions(&actual.name, ALL_SECRET_KINDS) || source_may_hold_secret || is_header;
     may_be_secret && !is_named_by_step
 }
 

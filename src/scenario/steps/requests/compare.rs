@@ -44,7 +44,7 @@ pub(super) fn compare(
     answer: &RequestAnswer,
 ) -> Truth {
     // Buffer limits can be spelled in several ways, so both sides are normalised first.
-    match buffer_limits::in_bytes(comparison, actual) {
+    match buffer_limits::normalize_comparison(comparison, actual) {
         Some((comparison, actual)) => compare_values(&comparison, &actual, answer),
         None => compare_values(comparison, actual, answer),
     }
@@ -55,7 +55,7 @@ fn compare_values(
     actual: &SelectedValue,
     answer: &RequestAnswer,
 ) -> Truth {
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     match comparison {
         CheckComparison::Is(expected) | CheckComparison::HasAt(expected, _) => {
             match equals(expected, actual, kind) {
@@ -127,7 +127,7 @@ fn is_nil(value: &TypedValue) -> bool {
 /// mistyped key, so the negated check must not pass either. The exception is a command for which
 /// nil is a regular answer that means "not done".
 fn compare_with_nil(actual: &SelectedValue) -> Truth {
-    if actual.meaning.nothing == AbsenceMarker::Declined {
+    if actual.meaning.absence_marker == AbsenceMarker::Declined {
         Truth::No
     } else {
         Truth::vacuous(NOTHING_SEARCHED)
@@ -149,7 +149,8 @@ fn equals(expected: &ExpectedValue, actual: &SelectedValue, kind: &AnswerKind) -
         return equals(&ExpectedValue { text: rest.into(), is_number: false }, actual, kind);
     }
 
-    let means_no_key = matches!(meaning.nothing, AbsenceMarker::NoKey(text) if text == value.text);
+    let means_no_key =
+        matches!(meaning.absence_marker, AbsenceMarker::NoKey(text) if text == value.text);
     match &value.shape {
         Shape::Nothing if ["", "nil", "null"].contains(&expected.text.as_str()) => {
             Truth::unknown("nil is not a text; write: is absent")
@@ -223,7 +224,7 @@ fn equals_collection(expected: &ExpectedValue, value: &TypedValue) -> Truth {
     if value.text.is_empty() {
         return Truth::vacuous(NOTHING_SEARCHED);
     }
-    if is_one_word || value.has(&|item| item.text == expected.text) {
+    if is_one_word || value.has_value_where(&|item| item.text == expected.text) {
         return Truth::vacuous(format!("it is a list, not one value; {REMEDY}"));
     }
     Truth::No
@@ -326,7 +327,7 @@ fn judge_different_text(
         return Truth::vacuous("it is this value with parameters; write: does not contain");
     }
     // The value may mean the expected text without having it, as an untagged image means `latest`.
-    search::implied(expected_text, actual, kind).unwrap_or(Truth::No)
+    search::vacuous_if_implied(expected_text, actual, kind).unwrap_or(Truth::No)
 }
 
 /// Whether the value is a whole body, log, or output of a script.
@@ -364,7 +365,7 @@ fn is_within(
 /// Whether a list has one item for each key, field or member that the command asked for, as those
 /// of `MGET` and `HTTL` do.
 fn has_item_for_each_key(actual: &SelectedValue) -> bool {
-    actual.is_whole && actual.meaning.nothing != AbsenceMarker::Unknown
+    actual.is_whole && actual.meaning.absence_marker != AbsenceMarker::Unknown
 }
 
 fn is_number_within(
@@ -450,7 +451,7 @@ fn exists_without_content(actual: &SelectedValue, kind: &AnswerKind) -> bool {
             channels.iter().any(|(_, subscribers)| subscribers.text == "0")
         }
         Shape::List(_) if kind.is_command("XAUTOCLAIM XREADGROUP") => {
-            !value.has(&|part| matches!(part.shape, Shape::Map(_)))
+            !value.has_value_where(&|part| matches!(part.shape, Shape::Map(_)))
         }
         _ => is_empty && kind.is_command("JSON.GET"),
     }
@@ -469,7 +470,7 @@ fn is_scalar_present(value: &TypedValue, actual: &SelectedValue, kind: &AnswerKi
 
     let is_special = actual.meaning.explain_special(text).is_some();
     let is_number = matches!(value.shape, Shape::Number);
-    match actual.meaning.nothing {
+    match actual.meaning.absence_marker {
         AbsenceMarker::NoKey(marker) | AbsenceMarker::Unset(marker) if text == marker => Truth::No,
         AbsenceMarker::NoKey(_) if is_special => {
             Truth::unknown("the key exists without an expiry; write: is -1, or send EXISTS")

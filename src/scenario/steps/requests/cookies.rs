@@ -21,9 +21,9 @@ use std::{
 };
 
 /// The advice if a cookie was not sent because the scenario does not keep cookies.
-const KEEP_COOKIES: &str = "add: Given the client keeps cookies";
+const KEEP_COOKIES_ADVICE: &str = "add: Given the client keeps cookies";
 /// The advice if a cookie was not sent because it belongs to another host.
-const SAME_HOST: &str =
+const SAME_HOST_ADVICE: &str =
     "if both Services are behind one host name, give both requests the same Host header";
 
 declare!(the_client_keeps_cookies: OnlyReads);
@@ -62,7 +62,9 @@ impl Cookies {
 /// Adds a caveat to a passing step if a cookie was not sent. A missing cookie can lead to any
 /// status, such as 200 with an empty cart.
 pub(super) fn qualify_pass(world: &mut World) {
-    let Some(answer) = Cookies::for_scenario(world).jar().doubtful.clone() else { return };
+    let Some(answer) = Cookies::for_scenario(world).jar().first_doubtful_answer.clone() else {
+        return;
+    };
     let summary = format!("although a cookie was not sent ({})", answer.cookie.remedy);
     caveat::add(world, summary, answer.describe());
 }
@@ -70,11 +72,11 @@ pub(super) fn qualify_pass(world: &mut World) {
 /// Turns a violation into "not tested" if a request that lacked a cookie was refused or redirected.
 /// The missing cookie may then explain the failure.
 pub(super) fn downgrade_failure(world: &World, failure: Failure) -> Failure {
-    let refusal = Cookies::for_scenario(world).jar().refusal.clone();
+    let refusal = Cookies::for_scenario(world).jar().first_refusal.clone();
     let assumption = refusal.map(|refusal| {
         Assumption::hindering(AssumptionKind::Ignored, "cookies", refusal.describe())
     });
-    failure.held_against(assumption)
+    failure.skipped_if_explained_by(assumption)
 }
 
 /// A request after its cookies were added.
@@ -114,10 +116,10 @@ struct CookieJar {
     sends_cookies: bool,
     stored: Vec<StoredCookie>,
     /// The first refusal or redirect of a request that lacked a cookie.
-    refusal: Option<AnswerWithoutCookie>,
+    first_refusal: Option<AnswerWithoutCookie>,
     /// The first answer that casts doubt on a pass: such a refusal or redirect, or any answer to a
     /// request that lacked a cookie of its own host.
-    doubtful: Option<AnswerWithoutCookie>,
+    first_doubtful_answer: Option<AnswerWithoutCookie>,
 }
 
 impl CookieJar {
@@ -140,7 +142,8 @@ impl CookieJar {
             if self.sends_cookies && is_same_host {
                 pairs.push(format!("{}={}", cookie.name, cookie.value));
             } else if is_same_host || withheld.is_none() {
-                let remedy = if self.sends_cookies { SAME_HOST } else { KEEP_COOKIES };
+                let remedy =
+                    if self.sends_cookies { SAME_HOST_ADVICE } else { KEEP_COOKIES_ADVICE };
                 withheld = Some(WithheldCookie { name: cookie.name.clone(), remedy, is_same_host });
             }
         }
@@ -159,10 +162,10 @@ impl CookieJar {
             && (may_ask_for_login || cookie.is_same_host)
         {
             let without_cookie = AnswerWithoutCookie { status: answer.status, cookie };
-            if may_ask_for_login && self.refusal.is_none() {
-                self.refusal = Some(without_cookie.clone());
+            if may_ask_for_login && self.first_refusal.is_none() {
+                self.first_refusal = Some(without_cookie.clone());
             }
-            self.doubtful.get_or_insert(without_cookie);
+            self.first_doubtful_answer.get_or_insert(without_cookie);
         }
 
         let scope = CookieScope::from_request(&sent.request);
@@ -329,11 +332,11 @@ mod tests {
     }
 
     #[rstest]
-    #[case(false, "shop:80/", 401, Some(KEEP_COOKIES))]
-    #[case(false, "shop:80/", 302, Some(KEEP_COOKIES))]
+    #[case(false, "shop:80/", 401, Some(KEEP_COOKIES_ADVICE))]
+    #[case(false, "shop:80/", 302, Some(KEEP_COOKIES_ADVICE))]
     #[case(false, "shop:80/", 500, None)]
     #[case(true, "shop:80/", 401, None)]
-    #[case(true, "admin:80/", 403, Some(SAME_HOST))]
+    #[case(true, "admin:80/", 403, Some(SAME_HOST_ADVICE))]
     fn only_a_refusal_without_the_cookie_is_in_doubt(
         #[case] sends_cookies: bool,
         #[case] url: &str,
@@ -342,7 +345,7 @@ mod tests {
     ) {
         let mut jar = after_login(sends_cookies, &["id=1; Path=/"]);
         jar.store(jar.outgoing(&request(url), at(1)), &answer(status, &[]), at(1));
-        assert_eq!(jar.refusal.map(|refusal| refusal.cookie.remedy), remedy);
+        assert_eq!(jar.first_refusal.map(|refusal| refusal.cookie.remedy), remedy);
     }
 
     #[rstest]
@@ -356,7 +359,10 @@ mod tests {
     ) {
         let mut jar = after_login(sends_cookies, &["id=1; Path=/"]);
         jar.store(jar.outgoing(&request(url), at(1)), &answer(200, &[]), at(1));
-        assert_eq!((jar.doubtful.is_some(), jar.refusal.is_some()), (is_doubtful, false));
+        assert_eq!(
+            (jar.first_doubtful_answer.is_some(), jar.first_refusal.is_some()),
+            (is_doubtful, false)
+        );
     }
 
     proptest::proptest! {

@@ -53,7 +53,7 @@ fn correct_field(
     let value = if matches!(comparison, CheckComparison::Absent) {
         None
     } else {
-        let expected = wanted_value(comparison, actual)?;
+        let expected = expected_value(comparison, actual)?;
         Some(field_value(object, &pointer, expected)?)
     };
     Some(Correction::Field { object: object.key(), pointer, value })
@@ -69,14 +69,14 @@ fn correct_setting(
     }
 
     let name = name.replace("slave", "replica");
-    let expected = wanted_value(comparison, Some(actual))?;
+    let expected = expected_value(comparison, Some(actual))?;
     let value = setting_value(&name, &actual.value.text, expected)?;
     Some(Correction::Setting { name, value })
 }
 
 /// Returns the value that the comparison asks for. For a range, this is the bound that is nearest
 /// to the actual value.
-fn wanted_value<'c>(
+fn expected_value<'c>(
     comparison: &'c CheckComparison,
     actual: Option<&SelectedValue>,
 ) -> Option<&'c ExpectedValue> {
@@ -102,7 +102,7 @@ fn setting_value(name: &str, current: &str, expected: &ExpectedValue) -> Option<
     if current.parse::<i64>().is_ok() {
         let number = expected.format_for_unit(meaning.unit, SuffixConvention::Redis)?;
         // Zero or a negative number is valid only if it has a special meaning for this setting.
-        let is_special = meaning.specials.iter().any(|(special, _)| *special == number);
+        let is_special = meaning.special_numbers.iter().any(|(special, _)| *special == number);
         let is_positive = !number.starts_with(['0', '-']);
         return (is_special || is_positive).then_some(number);
     }

@@ -82,9 +82,10 @@ impl Counterexample {
             place: None,
             kind: AnswerKind::Setting(name.clone()),
         };
-        let value = wrong_values::for_setting(&name, &check.comparison)
-            .into_iter()
-            .find(|value| holds(check, origin.setting(Some(value.as_str()))) == Some(false))?;
+        let value =
+            wrong_values::for_setting(&name, &check.comparison).into_iter().find(|value| {
+                holds(check, origin.setting_answer(Some(value.as_str()))) == Some(false)
+            })?;
 
         let is_of_sentinel = *addressee == Addressee::EachSentinel;
         Some(Self(ManifestChange::Setting { name, value, is_of_sentinel }))
@@ -92,7 +93,7 @@ impl Counterexample {
 
     /// Whether this changes a setting of Redis or Sentinel. Only a running server shows such a
     /// change.
-    pub(crate) fn is_of_setting(&self) -> bool {
+    pub(crate) fn changes_setting(&self) -> bool {
         matches!(self.0, ManifestChange::Setting { .. })
     }
 

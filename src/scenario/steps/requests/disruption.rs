@@ -19,10 +19,10 @@ use std::time::Duration;
 /// The Redis commands for which the run prepares as it does for a fault. Spaces separate them, and
 /// `|` precedes a subcommand. The actual effect of a command, listed or not, is found by watching
 /// the deployment.
-const DISRUPTIVE: &str = "CLIENT|KILL CLIENT|PAUSE CLUSTER|FAILOVER DEBUG|RESTART DEBUG|SEGFAULT \
+const DISRUPTIVE_COMMANDS: &str = "CLIENT|KILL CLIENT|PAUSE CLUSTER|FAILOVER DEBUG|RESTART DEBUG|SEGFAULT \
                           DEBUG|SLEEP FAILOVER REPLICAOF SENTINEL|FAILOVER SHUTDOWN SLAVEOF";
 /// The exit code of a command whose container has ended.
-const KILLED: i32 = 137;
+const KILLED_EXIT_CODE: i32 = 137;
 
 /// Whether the request is sent for its effect on the deployment, not for its answer. `check` is the
 /// next step, if that checks the answer.
@@ -32,14 +32,14 @@ pub(super) fn is_operation(
     check: Option<&StepCheck>,
 ) -> bool {
     let steps = &world.stage.case.scenario.steps;
-    let is_when = matches!(steps.with_roles().nth(world.step), Some((_, StepType::When)));
+    let is_when = matches!(steps.with_roles().nth(world.step_index), Some((_, StepType::When)));
     if !is_when {
         return false;
     }
 
     let runs_program = match action {
         RequestAction::Redis(request) => {
-            return request.command.is(DISRUPTIVE) && !request.expects_refusal;
+            return request.command.is_one_of(DISRUPTIVE_COMMANDS) && !request.expects_refusal;
         }
         RequestAction::Shell { .. } => true,
         RequestAction::Fixed(fixed, _) => {
@@ -49,7 +49,7 @@ pub(super) fn is_operation(
     };
 
     // A program runs for its effect if the scenario only checks its success, and then goes on.
-    let has_steps_after_check = world.step + 2 < steps.len();
+    let has_steps_after_check = world.step_index + 2 < steps.len();
     let runs_for_effect = match check {
         Some(check) => {
             matches!(check.comparison, CheckComparison::Success) && has_steps_after_check
@@ -61,18 +61,19 @@ pub(super) fn is_operation(
 
 /// Whether the request has no answer because it ended its receiver, as `SHUTDOWN` does.
 pub(super) async fn has_ended_redis(world: &mut World, answer: &RequestAnswer) -> StepResult<bool> {
-    let was_cut_off = matches!(answer.status, AnswerStatus::NoAnswer | AnswerStatus::Exit(KILLED));
+    let was_cut_off =
+        matches!(answer.status, AnswerStatus::NoAnswer | AnswerStatus::Exit(KILLED_EXIT_CODE));
     if !was_cut_off || world.engine.run.is_none() {
         return Ok(false);
     }
 
-    Ok(watch::updated_run(world).await?.tracker.borrow().is_disturbed())
+    Ok(watch::run_with_updated_records(world).await?.tracker.borrow().is_disturbed())
 }
 
 /// Returns how long the receiver of this request was certainly down.
 fn receiver_downtime(world: &World, request: &StepRequest, downtime: &Downtime) -> Duration {
     let addressee = match &request.action {
-        RequestAction::Redis(request) => &request.to,
+        RequestAction::Redis(request) => &request.addressee,
         RequestAction::Shell { to: addressee, .. } => addressee,
         // Any of these workloads can answer, so the shortest outage counts.
         RequestAction::Fixed(_, workloads) => {
@@ -110,7 +111,7 @@ pub(super) fn count_downtime(
 ) -> StepResult {
     // The steps must be the fault, the request and this check. A later request may be about
     // something else, such as the expiry of a new key.
-    let follows_the_fault = world.step == downtime.step + 2;
+    let follows_the_fault = world.step_index == downtime.step + 2;
     let outage = receiver_downtime(world, request, downtime);
     if follows_the_fault && breaks_limit(outage, took, limit) {
         let seconds = outage.as_secs_f64();

@@ -205,11 +205,13 @@ fn values_named(value: &TypedValue, name: &str) -> Vec<TypedValue> {
 
 /// Whether there is a map, or a text that holds JSON, at any depth.
 fn contains_map(root: &TypedValue) -> bool {
-    root.has(&|value| matches!(value.shape, Shape::Map(_)) || value.embedded_json().is_some())
+    root.has_value_where(&|value| {
+        matches!(value.shape, Shape::Map(_)) || value.embedded_json().is_some()
+    })
 }
 
 fn has_similar_field_at_any_depth(root: &TypedValue, name: &str) -> bool {
-    root.has(&|value| {
+    root.has_value_where(&|value| {
         has_similar_field(value, name)
             || value
                 .embedded_json()

@@ -20,7 +20,7 @@ use crate::{
 use cucumber::gherkin::{self, StepType};
 
 /// The placeholder for the key in a command that is sent `for each key`.
-pub(super) const KEY: &str = "$KEY";
+pub(super) const KEY_PLACEHOLDER: &str = "$KEY";
 
 /// Fails if a real run would refuse the step with this index.
 pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> StepResult {
@@ -145,13 +145,13 @@ pub(super) fn require_order(selection: AnswerSelection, repetition: &Repetition)
     Ok(())
 }
 
-/// A command must contain [`KEY`] if, and only if, it is sent for each key.
+/// A command must contain [`KEY_PLACEHOLDER`] if, and only if, it is sent for each key.
 pub(super) fn require_key(command: &StepCommand, repetition: &Repetition) -> StepResult {
     let is_for_each_key = matches!(repetition, Repetition::EachKey(_));
-    let has_placeholder = command.to_string().contains(KEY);
+    let has_placeholder = command.to_string().contains(KEY_PLACEHOLDER);
     if is_for_each_key != has_placeholder {
         return Err(Failure::broken(format!(
-            "{KEY} and `for each key that matches` need each other, as in \"TTL {KEY}\""
+            "{KEY_PLACEHOLDER} and `for each key that matches` need each other, as in \"TTL {KEY_PLACEHOLDER}\""
         )));
     }
     Ok(())

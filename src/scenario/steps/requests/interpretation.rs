@@ -120,5 +120,5 @@ pub(super) fn is_about_content(answer: &RequestAnswer) -> bool {
     }
 
     CONTENT_ERRORS.iter().any(|code| answer.text.starts_with(code))
-        || answer.origin.kind.is_command("DECR DECRBY HINCRBY INCR INCRBY")
+        || answer.source.kind.is_command("DECR DECRBY HINCRBY INCR INCRBY")
 }

@@ -25,7 +25,7 @@ pub(super) struct JobCommands {
     /// The names of the commands, in lower case.
     names: BTreeSet<String>,
     /// The statistics before the job ran. `None` if Redis could not be asked.
-    before: Option<CommandStats>,
+    stats_before: Option<CommandStats>,
 }
 
 impl JobCommands {
@@ -57,13 +57,13 @@ impl JobCommands {
         }
 
         let before = run.command_stats().await?;
-        Ok(Some(Self { job: job.clone(), names, before }))
+        Ok(Some(Self { job: job.clone(), names, stats_before: before }))
     }
 
     /// Adds a caveat if Redis refused one of the commands, ran none of them, or cannot be asked.
     /// Call this for a job that succeeded and logged no error.
     pub(super) async fn qualify_success(self, world: &mut World) -> StepResult {
-        let Self { job, names, before } = self;
+        let Self { job, names, stats_before: before } = self;
         let Some(run) = world.engine.run.clone() else { return Ok(()) };
         let after = run.command_stats().await?;
 
@@ -115,7 +115,7 @@ fn redis_command_name(call: &ScriptCommand) -> Option<String> {
                 arguments.next();
                 continue;
             }
-            name if words::StepCommand::is_name(name) => name.to_lowercase(),
+            name if words::StepCommand::is_known_name(name) => name.to_lowercase(),
             _ => continue,
         };
         return if UNCOUNTED.contains(&name.as_str()) { None } else { Some(name) };

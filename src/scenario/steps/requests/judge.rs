@@ -77,7 +77,7 @@ pub(super) fn judge(
         _ => require_all(check, &judged, redactor)?,
     }
 
-    let values = judged.iter().map(|entry| (entry.answer, entry.seen.as_ref()));
+    let values = judged.iter().map(|entry| (entry.answer, entry.compared_value.as_ref()));
     Ok(check_summary::summary(check, values, redactor))
 }
 
@@ -91,7 +91,7 @@ fn count_successes(answers: &[RequestAnswer], check: &StepCheck) -> StepResult<R
             "no answer is a success, so nothing was counted; if that is intended, write: is 0",
         ));
     }
-    if matches!(answers, [only] if only.origin.kind.is_command(LIST_COMMANDS)) {
+    if matches!(answers, [only] if only.source.kind.is_command(LIST_COMMANDS)) {
         return Err(Failure::broken(
             "this list is one answer; to count its items, write: the length of the answer",
         ));
@@ -99,7 +99,7 @@ fn count_successes(answers: &[RequestAnswer], check: &StepCheck) -> StepResult<R
 
     let title = "the number of successful answers".into();
     let origin = AnswerSource { title, place: None, kind: AnswerKind::Number };
-    Ok(origin.typed(TypedValue::from_json(&successes.into())))
+    Ok(origin.value_answer(TypedValue::from_json(&successes.into())))
 }
 
 /// Fails unless every answer fits.
@@ -204,9 +204,9 @@ fn require_could_have_fit(
     judged: &[JudgedAnswer<'_>],
     redactor: &Redactor,
 ) -> StepResult {
-    let any_has_part = judged.iter().any(|entry| entry.seen.is_some());
+    let any_has_part = judged.iter().any(|entry| entry.compared_value.is_some());
     for entry in judged {
-        let is_considered = entry.seen.is_some() || !any_has_part;
+        let is_considered = entry.compared_value.is_some() || !any_has_part;
         if is_considered && let Truth::Vacuous(reason) = &entry.truth {
             return Err(entry.inconclusive(reason, check, redactor));
         }
@@ -219,7 +219,7 @@ struct JudgedAnswer<'a> {
     answer: &'a RequestAnswer,
     truth: Truth,
     /// The value that decided the result, if there is one.
-    seen: Option<SelectedValue>,
+    compared_value: Option<SelectedValue>,
     /// Whether the answer is an error that no step expected. Such an answer often quotes the
     /// request, so its text proves nothing.
     is_unexpected_error: bool,
@@ -243,7 +243,7 @@ impl<'a> JudgedAnswer<'a> {
         let positive = check.comparison.positive_form();
         let is_negated = positive.is_some();
         let comparison = positive.as_ref().unwrap_or(&check.comparison);
-        let PartVerdict { truth, seen: actual } =
+        let PartVerdict { truth, compared_value: actual } =
             compare_part(comparison, is_negated, &check.compared_part(), answer);
 
         // A step may quote the error that `redis-cli` prints, since the exit code does not show it.
@@ -255,15 +255,15 @@ impl<'a> JudgedAnswer<'a> {
         let is_quoted_error = is_printed_error && compares_text && truth == Truth::Yes;
 
         if answer.status.is_success() || answer.is_expected_error || is_quoted_error {
-            let truth = if is_negated { truth.denied() } else { truth };
-            return Self { answer, truth, seen: actual, is_unexpected_error: false };
+            let truth = if is_negated { truth.negated() } else { truth };
+            return Self { answer, truth, compared_value: actual, is_unexpected_error: false };
         }
         let truth = syntax_error(answer).unwrap_or(Truth::Neither);
-        Self { answer, truth, seen: None, is_unexpected_error: true }
+        Self { answer, truth, compared_value: None, is_unexpected_error: true }
     }
 
     fn without_value(answer: &'a RequestAnswer, truth: Truth) -> Self {
-        Self { answer, truth, seen: None, is_unexpected_error: false }
+        Self { answer, truth, compared_value: None, is_unexpected_error: false }
     }
 
     fn is_unknown(&self) -> bool {
@@ -276,7 +276,7 @@ impl<'a> JudgedAnswer<'a> {
 
     /// Whether the value has the text of a `contains`, even if only within a longer word or number.
     fn has_substring(&self, check: &StepCheck) -> bool {
-        match (&check.comparison, &self.seen) {
+        match (&check.comparison, &self.compared_value) {
             (CheckComparison::Contains(text), Some(actual)) => actual.value.text.contains(text),
             _ => false,
         }
@@ -284,8 +284,9 @@ impl<'a> JudgedAnswer<'a> {
 
     /// Describes the answer, with the special meaning or the assumed unit of its value.
     fn describe(&self, check: &StepCheck, redactor: &Redactor) -> String {
-        let description = describe_actual(check, self.answer, self.seen.as_ref(), redactor);
-        let Some(actual) = &self.seen else { return description };
+        let description =
+            describe_actual(check, self.answer, self.compared_value.as_ref(), redactor);
+        let Some(actual) = &self.compared_value else { return description };
 
         if let Some(meaning) = actual.meaning.explain_special(&actual.value.text) {
             return format!("{description} ({meaning})");
@@ -323,8 +324,8 @@ impl<'a> JudgedAnswer<'a> {
         };
 
         let text = format!("{}; expected {expected}", self.describe(check, redactor));
-        let failure = violation(check, &self.answer.origin, self.seen.as_ref(), &text);
-        title::add_for_check(failure, check, self.answer, self.seen.as_ref(), redactor)
+        let failure = violation(check, &self.answer.source, self.compared_value.as_ref(), &text);
+        title::add_for_check(failure, check, self.answer, self.compared_value.as_ref(), redactor)
     }
 }
 
@@ -356,7 +357,7 @@ fn compare_status(check: &StepCheck, answer: &RequestAnswer) -> Truth {
             compare_error_text(text, check, answer)
         }
         CheckComparison::Success if status.is_success() => {
-            let command = answer.origin.kind.command();
+            let command = answer.source.kind.command();
             command.is_none_or(|command| !command.is_declined_by(&answer.text)).into()
         }
         _ => status_mismatch(answer),
@@ -403,7 +404,7 @@ fn status_mismatch(answer: &RequestAnswer) -> Truth {
 struct PartVerdict {
     truth: Truth,
     /// The value that shows why the check may fail. `None` if the answer lacks the part.
-    seen: Option<SelectedValue>,
+    compared_value: Option<SelectedValue>,
 }
 
 /// Compares a part of the answer. `comparison` is in its positive form, and `is_negated` says
@@ -418,7 +419,7 @@ fn compare_part(
 
     let has_wrong_length = *part == AnswerPart::Length && verdict.truth == Truth::No && !is_negated;
     if has_wrong_length
-        && let Some(actual) = &verdict.seen
+        && let Some(actual) = &verdict.compared_value
         && let Some(doubt) = doubt_about_length(comparison, actual, answer)
     {
         verdict.truth = doubt;
@@ -430,7 +431,7 @@ fn compare_part(
     let is_map = matches!(answer.value.shape, Shape::Map(_));
     let is_single_field =
         matches!(part, AnswerPart::Field(name) if is_map || name.starts_with('/'));
-    let has_found_single_field = is_single_field && verdict.seen.is_some();
+    let has_found_single_field = is_single_field && verdict.compared_value.is_some();
     let needs_whole_content =
         !matches!(part, AnswerPart::Header(_) | AnswerPart::Duration) && !has_found_single_field;
     if needs_whole_content
@@ -454,16 +455,19 @@ fn compare_selected_values(
         // A mistyped name must not pass.
         Err(Truth::No) if *comparison != CheckComparison::Present => {
             let truth = Truth::vacuous("correct the name, or write: is absent");
-            return PartVerdict { truth, seen: None };
+            return PartVerdict { truth, compared_value: None };
         }
-        Err(presence) => return PartVerdict { truth: presence, seen: None },
+        Err(presence) => return PartVerdict { truth: presence, compared_value: None },
     };
 
     let truths: Vec<Truth> =
         values.iter().map(|actual| compare(comparison, actual, answer)).collect();
     let passing = if is_negated { Truth::No } else { Truth::Yes };
     let decisive = truths.iter().position(|truth| *truth != passing).unwrap_or(0);
-    PartVerdict { truth: Truth::combine_all(truths), seen: values.into_iter().nth(decisive) }
+    PartVerdict {
+        truth: Truth::combine_all(truths),
+        compared_value: values.into_iter().nth(decisive),
+    }
 }
 
 /// Returns the result that replaces `truth` if the answer is incomplete, is an error, or never
@@ -498,7 +502,7 @@ fn doubt_about_length(
     actual: &SelectedValue,
     answer: &RequestAnswer,
 ) -> Option<Truth> {
-    let is_scan = answer.origin.kind.command()?.cursor().is_some();
+    let is_scan = answer.source.kind.command()?.cursor_position().is_some();
     let (expected, counted) = match (&answer.value.shape, comparison) {
         (_, CheckComparison::Is(expected)) if is_scan => {
             (expected, "what the scan found, not its cursor and page")
@@ -547,11 +551,14 @@ mod tests {
 
     fn reply(command: &str, value: impl Into<Json>) -> Vec<RequestAnswer> {
         let command: StepCommand = command.parse().expect("a command");
-        vec![origin(AnswerKind::Command(command.clone())).reply(&command, &tree(&value.into()))]
+        vec![
+            origin(AnswerKind::Command(command.clone()))
+                .reply_answer(&command, &tree(&value.into())),
+        ]
     }
 
     fn setting(name: &str, value: &str) -> Vec<RequestAnswer> {
-        vec![origin(AnswerKind::Setting(name.into())).setting(Some(value))]
+        vec![origin(AnswerKind::Setting(name.into())).setting_answer(Some(value))]
     }
 
     fn buffer_limits() -> Vec<RequestAnswer> {
@@ -569,7 +576,8 @@ mod tests {
             AnswerStatus::NoAnswer,
             AnswerStatus::Http(429),
         ];
-        let mut answers = statuses.map(|status| origin(AnswerKind::Other).answer(status, "tea"));
+        let mut answers =
+            statuses.map(|status| origin(AnswerKind::Other).text_answer(status, "tea"));
         answers[3].headers.push(("retry-after".into(), "60".into()));
         answers.into()
     }

@@ -93,7 +93,7 @@ fn keep(
 
     world.state.get_mut::<KeptValues>().insert(name, value);
     // Later checks can still use the same answers.
-    world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step, ..exchange });
+    world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step_index, ..exchange });
     Ok(())
 }
 

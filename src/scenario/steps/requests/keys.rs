@@ -28,17 +28,17 @@ struct KeyHistory {
 /// has, and no fault can explain that the key is gone.
 pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer]) {
     let may_have_lost_data =
-        world.stage.case.scenario.steps.iter().take(world.step).any(may_lose_data);
+        world.stage.case.scenario.steps.iter().take(world.step_index).any(may_lose_data);
     let history = world.state.get_mut::<KeyHistory>();
 
     for answer in answers.iter().filter(|answer| has_content(answer)) {
-        if let Some(command) = answer.origin.kind.command() {
+        if let Some(command) = answer.source.kind.command() {
             history.record(&command);
         }
     }
 
     for answer in answers {
-        let command = answer.origin.kind.command();
+        let command = answer.source.kind.command();
         if answer.value.text.is_empty() {
             let key = command.as_ref().and_then(StepCommand::listed_key);
             answer.is_of_unknown_key = key.is_some_and(|key| !history.known.contains(&key));
@@ -77,7 +77,7 @@ fn may_lose_data(step: &Step) -> bool {
 
     if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
         let Ok(command) = line.parse::<StepCommand>() else { return false };
-        return command.is("CLUSTER DEBUG FAILOVER REPLICAOF SENTINEL SHUTDOWN SLAVEOF");
+        return command.is_one_of("CLUSTER DEBUG FAILOVER REPLICAOF SENTINEL SHUTDOWN SLAVEOF");
     }
 
     let is_action = step.ty != StepType::Then;
@@ -85,15 +85,17 @@ fn may_lose_data(step: &Step) -> bool {
 }
 
 fn deletes_or_expires(command: &StepCommand) -> bool {
-    let is_set_with_expiry = command.is("SET") && command.has_option("EX EXAT PX PXAT");
+    let is_set_with_expiry = command.is_one_of("SET") && command.has_option("EX EXAT PX PXAT");
     is_set_with_expiry
-        || command.is("DEL EXPIRE EXPIREAT GETDEL HDEL PEXPIRE PEXPIREAT PSETEX SETEX UNLINK ZREM")
+        || command
+            .is_one_of("DEL EXPIRE EXPIREAT GETDEL HDEL PEXPIRE PEXPIREAT PSETEX SETEX UNLINK ZREM")
 }
 
 /// Returns the arguments that may name a key. A field or a member is named `<key> <field>`.
 fn key_names(command: &StepCommand) -> Vec<String> {
     if let [_, key, fields @ ..] = &command.words()[..]
-        && command.is("HDEL HEXISTS HGET HINCRBY HMSET HSET HSETNX SADD ZADD ZINCRBY ZREM ZSCORE")
+        && command
+            .is_one_of("HDEL HEXISTS HGET HINCRBY HMSET HSET HSETNX SADD ZADD ZINCRBY ZREM ZSCORE")
     {
         let mut names: Vec<String> = fields.iter().map(|field| format!("{key} {field}")).collect();
         names.push(key.clone());
@@ -101,15 +103,17 @@ fn key_names(command: &StepCommand) -> Vec<String> {
     }
 
     let arguments = command.words().into_iter().skip(1);
-    let has_one_key = command.is("APPEND GETEX GETSET JSON.GET LINDEX LPOP LPUSH PSETEX RPOP \
-                                  RPUSH SET SETEX SETNX SPOP XADD");
+    let has_one_key = command.is_one_of(
+        "APPEND GETEX GETSET JSON.GET LINDEX LPOP LPUSH PSETEX RPOP \
+                                  RPUSH SET SETEX SETNX SPOP XADD",
+    );
     if has_one_key { arguments.take(1).collect() } else { arguments.collect() }
 }
 
 /// Returns the key whose content the command returns, with its field or member. Returns `None` if
 /// the command returns no such content.
 fn names_read_by(command: &StepCommand) -> Option<Vec<String>> {
-    if command.is("GET GETDEL GETEX HGET JSON.GET LINDEX LPOP RPOP SPOP ZSCORE") {
+    if command.is_one_of("GET GETDEL GETEX HGET JSON.GET LINDEX LPOP RPOP SPOP ZSCORE") {
         return Some(key_names(command));
     }
     command.listed_key().map(|key| vec![key])
@@ -118,7 +122,7 @@ fn names_read_by(command: &StepCommand) -> Option<Vec<String>> {
 /// Whether the answer is nil or an empty collection. An empty text counts only in the output of
 /// `redis-cli`, which prints nil as an empty line.
 fn is_nil_or_empty(answer: &RequestAnswer) -> bool {
-    match (&answer.value.shape, &answer.origin.kind) {
+    match (&answer.value.shape, &answer.source.kind) {
         (Shape::Nothing, _) => true,
         (Shape::Text, AnswerKind::Command(_)) => false,
         _ => answer.value.text.is_empty(),

@@ -228,7 +228,7 @@ pub(super) fn section_of(name: &str) -> Option<&'static str> {
     let name = outer_name(name);
     if let Some(command) = name.strip_prefix("cmdstat_") {
         let without_subcommand = command.split('|').next().unwrap_or(command);
-        if !StepCommand::is_name(without_subcommand) {
+        if !StepCommand::is_known_name(without_subcommand) {
             return None;
         }
     }

@@ -38,7 +38,7 @@ pub(super) fn add_error_caveats(world: &mut World, answers: &[RequestAnswer]) {
     for answer in answers.iter().filter(|answer| answer.status.is_success()) {
         let Some(line) = answer.text.lines().find(|line| has_error(line)) else { continue };
 
-        let job = &answer.origin.title;
+        let job = &answer.source.title;
         let error = excerpt_for_message(line, world.evidence().redactor());
         let reason = format!("{job} exits with 0, and logs: {error}");
         caveat::add(world, format!("although {job} logs an error"), reason);

@@ -10,7 +10,7 @@ use super::{
     },
     correction,
     part::SelectedValue,
-    title::{self, WITHOUT_SECRETS, describe_expectation},
+    title::{self, KINDS_WITHOUT_SECRETS, describe_expectation},
 };
 use crate::{
     base::redact::Redactor,
@@ -29,7 +29,7 @@ pub(super) fn unexpected_error(answer: &RequestAnswer, redactor: &Redactor) -> F
     }
 
     let failure = Failure::violated(format!("{description}; expected a success"));
-    title::add_for_status(failure, answer, "a success").standing_at(answer.origin.place.clone())
+    title::add_for_status(failure, answer, "a success").standing_at(answer.source.place.clone())
 }
 
 /// Describes the value that the check has compared. `actual` is `None` if the answer lacks the part
@@ -44,7 +44,7 @@ pub(super) fn describe_actual(
     let value = value.as_deref();
 
     describe_by_kind(check, answer, value, redactor)
-        .or_else(|| describe_file_or_object(check, &answer.origin, value))
+        .or_else(|| describe_file_or_object(check, &answer.source, value))
         .unwrap_or_else(|| describe_part(check, answer, value, redactor))
 }
 
@@ -56,7 +56,7 @@ fn describe_by_kind(
     value: Option<&str>,
     redactor: &Redactor,
 ) -> Option<String> {
-    let AnswerSource { title, kind, .. } = &answer.origin;
+    let AnswerSource { title, kind, .. } = &answer.source;
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret");
     if is_secret && value.is_some() {
         return Some(format!("{title} has another value"));
@@ -99,7 +99,7 @@ fn describe_file_or_object(
             format!("{title} exists")
         }
         (AnswerKind::Object(object), AnswerPart::Whole, Some(text))
-            if WITHOUT_SECRETS.contains(&object.kind()) =>
+            if KINDS_WITHOUT_SECRETS.contains(&object.kind()) =>
         {
             format!("{title} does not fit: it is compared as {text}")
         }

@@ -270,7 +270,7 @@ async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -
 
 /// Sends the request and stores its answers for the checks that follow.
 async fn exchange(world: &mut World, action: RequestAction, repetition: Repetition) -> StepResult {
-    let next_step = world.stage.case.scenario.steps.get(world.step + 1);
+    let next_step = world.stage.case.scenario.steps.get(world.step_index + 1);
     let is_next_step_rust = next_step.is_some_and(|step| RustStep::find(step).is_some());
     let check = next_check(world);
     let timeout = timeout_for_connection(world, check.as_ref());
@@ -283,7 +283,7 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
         Box::pin(watch::prepare_operation(world)).await?;
     }
     // If this step makes a backup, the snapshots of Redis are slowed down while it runs.
-    let current_step = world.stage.case.scenario.steps.get(world.step);
+    let current_step = world.stage.case.scenario.steps.get(world.step_index);
     let step_text = current_step.map(|step| step.value.clone()).unwrap_or_default();
     let slow_snapshots = Box::pin(SlowSnapshots::start_if_backup(world, &step_text)).await?;
 
@@ -291,8 +291,12 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
     world.state.get_mut::<Requests>().last = None;
     let request = StepRequest { action, repetition };
     let answers = Box::pin(request.send(world, timeout)).await?;
-    let exchange =
-        Exchange { request, answers, step: world.step, precedes_rust_step: is_next_step_rust };
+    let exchange = Exchange {
+        request,
+        answers,
+        step: world.step_index,
+        precedes_rust_step: is_next_step_rust,
+    };
     exchange.record(world);
     slow_snapshots.end(world).await?;
 
@@ -328,7 +332,7 @@ async fn require_no_errors(
 
 /// Returns the check of the next step, if that step checks answers.
 fn next_check(world: &World) -> Option<StepCheck> {
-    let next_step = world.stage.case.scenario.steps.get(world.step + 1)?;
+    let next_step = world.stage.case.scenario.steps.get(world.step_index + 1)?;
     StepCheck::from_step_text(&next_step.value)
         .filter(|check| matches!(check.subject, CheckSubject::Answers(_)))
 }
@@ -339,7 +343,9 @@ fn timeout_for_connection(world: &World, check: Option<&StepCheck>) -> Duration 
     match check {
         Some(StepCheck { wait: Wait::Within(_), .. }) => Duration::ZERO,
         Some(StepCheck { comparison: CheckComparison::NoAnswer, .. }) => ENDPOINT_DELAY,
-        Some(StepCheck { wait: Wait::For(_), .. }) if world.fault.began().is_some() => {
+        Some(StepCheck { wait: Wait::For(_), .. })
+            if world.fault_timeline.last_fault_or_healing().is_some() =>
+        {
             Duration::ZERO
         }
         _ => world.stage.default_timeout(),

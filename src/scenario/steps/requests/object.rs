@@ -19,7 +19,7 @@ use crate::{
 use serde_json::{Value, json};
 
 /// Returns the object as it is written in the manifests.
-pub(super) fn written(object: &Object) -> TypedValue {
+pub(super) fn value_as_written(object: &Object) -> TypedValue {
     with_decoded_secret(&object.json)
 }
 

@@ -53,7 +53,7 @@ pub(super) fn select(
     part: &AnswerPart,
     comparison: &CheckComparison,
 ) -> SelectedValues {
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     if let AnswerKind::Missing(doubt) = kind {
         return Err(doubt.clone().map_or(Truth::No, Truth::Vacuous));
     }
@@ -61,7 +61,7 @@ pub(super) fn select(
     let is_nil = matches!(answer.value.shape, Shape::Nothing);
     match part {
         AnswerPart::Duration => {
-            let duration = format!("{:.1} ms", answer.took.as_secs_f64() * 1000.0);
+            let duration = format!("{:.1} ms", answer.duration.as_secs_f64() * 1000.0);
             Ok(vec![unnamed_value(answer, TypedValue::text(duration), ValueMeaning::UNKNOWN)])
         }
         AnswerPart::Header(name) => select_header(answer, name, comparison),
@@ -95,14 +95,14 @@ fn unnamed_value(
     SelectedValue {
         value,
         meaning,
-        units: answer.origin.kind.units(),
+        units: answer.source.kind.units(),
         name: String::new(),
         is_whole: false,
     }
 }
 
 fn whole_value(answer: &RequestAnswer, comparison: &CheckComparison) -> SelectedValue {
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     let layout = kind.command().and_then(|command| command.layout());
 
     // In a reply such as that of `ROLE`, one item is the answer and the others describe it.
@@ -150,13 +150,13 @@ fn select_header(
 }
 
 fn select_length(answer: &RequestAnswer, comparison: &CheckComparison) -> SelectedValues {
-    let (length, unit) = measure(answer, comparison)?;
+    let (length, unit) = length_with_unit(answer, comparison)?;
     let meaning = ValueMeaning { unit, ..ValueMeaning::UNKNOWN };
     Ok(vec![unnamed_value(answer, TypedValue::from_json(&length.into()), meaning)])
 }
 
 /// Returns the length of an answer, and the unit of that length.
-fn measure(
+fn length_with_unit(
     answer: &RequestAnswer,
     comparison: &CheckComparison,
 ) -> Result<(usize, ImplicitUnit), Truth> {
@@ -164,7 +164,7 @@ fn measure(
         return Ok((2, ImplicitUnit::Plain));
     }
 
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     match &answer.value.shape {
         Shape::List(_) if kind.command().is_some_and(|command| command.has_envelope()) => {
             Err(Truth::unknown(
@@ -194,11 +194,11 @@ fn measure_text(
     answer: &RequestAnswer,
     comparison: &CheckComparison,
 ) -> Result<(usize, ImplicitUnit), Truth> {
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     if kind.is_command("CLIENT|LIST CLUSTER|NODES") {
         return Ok((answer.text.lines().count(), ImplicitUnit::Plain));
     }
-    if kind.has_cli() && !kind.is_command("CONFIG|GET GET HGET") {
+    if kind.calls_redis_cli() && !kind.is_command("CONFIG|GET GET HGET") {
         return Err(Truth::unknown(
             "this output may be a list or a number; send the command with: is sent to Redis",
         ));
@@ -224,13 +224,13 @@ fn measure_text(
 /// Whether the step expects the length 2 of a reply to `CONFIG GET`. It then means the name and the
 /// value in the reply, and not the length of the value.
 pub(super) fn counts_name_and_value(answer: &RequestAnswer, comparison: &CheckComparison) -> bool {
-    let is_of_one_setting = answer.reply.is_some() && answer.origin.kind.setting().is_some();
+    let is_of_one_setting = answer.reply.is_some() && answer.source.kind.setting().is_some();
     is_of_one_setting && matches!(comparison, CheckComparison::Is(expected) if expected.text == "2")
 }
 
 /// Returns the value of a field, with the meaning that its name has in this answer.
 fn field_value(answer: &RequestAnswer, mut value: TypedValue, name: &str) -> SelectedValue {
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     let report_command = kind.command().filter(StepCommand::is_report);
     let is_redis_field = REDIS_FIELD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
     let meaning = match (&report_command, kind) {
@@ -259,7 +259,7 @@ fn pointer_value(answer: &RequestAnswer, target: FoundField) -> SelectedValue {
     match target.name {
         Some(name) => field_value(answer, target.value, &name),
         None if answer.reply.is_some() => {
-            unnamed_value(answer, target.value, answer.origin.kind.meaning())
+            unnamed_value(answer, target.value, answer.source.kind.meaning())
         }
         None => field_value(answer, target.value, ""),
     }
@@ -272,7 +272,7 @@ fn select_by_pointer(answer: &RequestAnswer, pointer: &str) -> SelectedValues {
         Err(dead_end) => dead_end,
     };
 
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     let has_only_lines = matches!(kind, AnswerKind::File(_) | AnswerKind::Log)
         || kind.is_command("INFO CLUSTER|INFO");
     if has_only_lines && !root.has_parts() {
@@ -297,7 +297,7 @@ fn select_by_pointer(answer: &RequestAnswer, pointer: &str) -> SelectedValues {
 /// Whether the command has read a key that does not exist.
 pub(super) fn is_missing_key(answer: &RequestAnswer) -> bool {
     answer.is_of_unknown_key
-        || (answer.text.is_empty() && answer.origin.kind.is_command("HGETALL HKEYS HVALS"))
+        || (answer.text.is_empty() && answer.source.kind.is_command("HGETALL HKEYS HVALS"))
 }
 
 /// Selects a field of an object of the manifests, or of a YAML or JSON file.
@@ -313,7 +313,7 @@ fn select_in_document(
         Ok(target) => {
             let is_null = matches!(target.value.shape, Shape::Nothing);
             if is_null && *comparison == CheckComparison::Present {
-                return Err(presence_of_null(&pointer, answer.origin.kind.units()));
+                return Err(presence_of_null(&pointer, answer.source.kind.units()));
             }
             let selected = pointer_value(answer, target);
             return Ok(vec![with_unit_of_variable(selected, document, &pointer)]);
@@ -324,7 +324,7 @@ fn select_in_document(
         return Err(Truth::unknown("write the whole JSON pointer, such as /spec/replicas"));
     }
 
-    if matches!(answer.origin.kind, AnswerKind::Object(_)) {
+    if matches!(answer.source.kind, AnswerKind::Object(_)) {
         if pointer.starts_with("/status") {
             return Err(Truth::unknown(
                 "the manifests have no status; check what the workload does",
@@ -413,7 +413,7 @@ fn select_by_name(
     name: &str,
     comparison: &CheckComparison,
 ) -> SelectedValues {
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     if kind.setting().is_some_and(|setting| setting == name) {
         return Ok(vec![whole_value(answer, comparison)]);
     }
@@ -448,7 +448,7 @@ fn find_in_lines(
     if !values.is_empty() {
         return Ok(values.into_iter().map(TypedValue::text).collect());
     }
-    if !answer.origin.kind.is_command("INFO") {
+    if !answer.source.kind.is_command("INFO") {
         return Err(lines::presence(text, name));
     }
 

@@ -123,7 +123,9 @@ impl<'q> ServerQuestion<'q> {
     /// Whether the request may ask about the server itself. Any other Redis command is about keys,
     /// which may have any name and any value.
     fn is_about_server(&self) -> bool {
-        self.request.command().is_none_or(|command| command.is("CONFIG EVAL EVAL_RO HELLO INFO"))
+        self.request
+            .command()
+            .is_none_or(|command| command.is_one_of("CONFIG EVAL EVAL_RO HELLO INFO"))
     }
 
     /// Whether the request or the check picks one of these names from the server's own report.

@@ -8,7 +8,7 @@
 use super::{
     addressee::{Receivers, receivers},
     answer::{AnswerKind, AnswerSource, AnswerStatus, RequestAnswer},
-    object::{doubt_about_name, written},
+    object::{doubt_about_name, value_as_written},
     spelling,
     typed::TypedValue,
 };
@@ -32,7 +32,7 @@ use serde_json::{Value, json};
 use std::{io::ErrorKind, path::Path, sync::Arc, time::Duration};
 
 /// A part of the line that Redis logs at each start.
-const BANNER: &str = " is starting oO0Oo";
+const START_BANNER: &str = " is starting oO0Oo";
 
 /// Reads the subject of a check. Unless the check is about existence, an object or a file that does
 /// not exist is taken for a mistyped name.
@@ -70,8 +70,7 @@ async fn read_setting(
     addressee: &Addressee,
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
-    let Receivers { all: instances, missing: missing_message } =
-        receivers(world, addressee, timeout).await?;
+    let Receivers { instances, missing_message } = receivers(world, addressee, timeout).await?;
 
     let mut answers = Vec::new();
     for instance in &instances {
@@ -80,13 +79,14 @@ async fn read_setting(
             place: Some(instance.place_of_setting(name)),
             kind: AnswerKind::Setting(name.to_owned()),
         };
-        let answer = if instance.answers {
+        let answer = if instance.is_responsive {
             let value = world.setting_of(instance, name).await?;
             // The value may be a password, which must be redacted in all output.
             world.evidence().secrets_of(&json!({ name: value }));
-            source.setting(value.as_deref())
+            source.setting_answer(value.as_deref())
         } else {
-            source.answer(AnswerStatus::NoAnswer, &format!("{} does not answer", instance.name))
+            source
+                .text_answer(AnswerStatus::NoAnswer, &format!("{} does not answer", instance.name))
         };
         answers.push(answer);
     }
@@ -101,8 +101,7 @@ async fn read_redis_logs(
     needs_earlier_logs: bool,
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
-    let Receivers { all: instances, missing: missing_message } =
-        receivers(world, addressee, timeout).await?;
+    let Receivers { instances, missing_message } = receivers(world, addressee, timeout).await?;
 
     let mut answers = Vec::new();
     for instance in &instances {
@@ -118,7 +117,7 @@ async fn read_redis_logs(
 /// Returns the answer that reports the Redis instances that should be running and are not.
 fn answer_for_missing_receivers(message: &str) -> RequestAnswer {
     let source = AnswerSource { title: "the request".into(), place: None, kind: AnswerKind::Other };
-    source.answer(AnswerStatus::NotSent, message)
+    source.text_answer(AnswerStatus::NotSent, message)
 }
 
 /// Returns the answer for an object or a file that does not exist. `typo_hint` says why its name
@@ -129,12 +128,12 @@ fn answer_for_absence(
     typo_hint: Option<String>,
 ) -> RequestAnswer {
     AnswerSource { title, place, kind: AnswerKind::Missing(typo_hint) }
-        .typed(TypedValue::from_json(&Value::Null))
+        .value_answer(TypedValue::from_json(&Value::Null))
 }
 
 /// Reads an object as the user wrote it in the manifests.
 fn read_object(world: &World, name: &str, may_be_absent: bool) -> StepResult<RequestAnswer> {
-    let manifests = world.stage.written()?;
+    let manifests = world.stage.written_manifests()?;
 
     let exists = manifests.objects.iter().any(|object| object.is_called(name));
     if !exists && may_be_absent {
@@ -151,7 +150,7 @@ fn read_object(world: &World, name: &str, may_be_absent: bool) -> StepResult<Req
     }
 
     let objects: Vec<&Object> = manifests.objects.iter().collect();
-    names::only("object", name, &objects).map(answer_for_object)
+    names::find_unique("object", name, &objects).map(answer_for_object)
 }
 
 /// Returns an object of the manifests as an answer.
@@ -161,7 +160,7 @@ pub(super) fn answer_for_object(object: &Object) -> RequestAnswer {
         place: Some(object.place.clone()),
         kind: AnswerKind::Object(Arc::new(object.clone())),
     };
-    source.typed(written(object))
+    source.value_answer(value_as_written(object))
 }
 
 /// Reads a file below the repository's root. The check is skipped if the run tests an untrusted
@@ -175,7 +174,11 @@ async fn read_file(world: &World, name: &str, may_be_absent: bool) -> StepResult
     let bytes = match tokio::fs::read(&path).await {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == ErrorKind::NotFound && may_be_absent => {
-            return Ok(answer_for_absence(format!("file {name}"), None, doubt_about_file(&path)));
+            return Ok(answer_for_absence(
+                format!("file {name}"),
+                None,
+                suspected_typo_in_path(&path),
+            ));
         }
         Err(error) => {
             return Err(Failure::broken(format!(
@@ -201,7 +204,7 @@ fn answer_for_file(name: &str, text: String) -> RequestAnswer {
     let document = only_document(&text, &place.file).filter(|object| object.json.is_object());
     let Some(object) = document else {
         let source = AnswerSource { title, place: Some(place), kind: AnswerKind::File(None) };
-        return source.answer(AnswerStatus::Result, &text);
+        return source.text_answer(AnswerStatus::Result, &text);
     };
 
     let value = TypedValue { text, ..TypedValue::from_json(&object.json) };
@@ -210,12 +213,12 @@ fn answer_for_file(name: &str, text: String) -> RequestAnswer {
         place: Some(object.place.clone()),
         kind: AnswerKind::File(Some(Arc::new(object))),
     };
-    source.typed(value)
+    source.value_answer(value)
 }
 
 /// Returns a message if the path looks mistyped. That is the case if the first of its components
 /// that does not exist has a neighbour with nearly the same name.
-fn doubt_about_file(path: &Path) -> Option<String> {
+fn suspected_typo_in_path(path: &Path) -> Option<String> {
     let first_missing = path.ancestors().take_while(|part| !part.exists()).last()?;
     let is_folder = first_missing != path;
 
@@ -263,7 +266,7 @@ fn prepend_earlier_runs(current: RequestAnswer, runs: &[FollowedLog]) -> Request
     });
     RequestAnswer {
         incomplete_reason: current.incomplete_reason.or(incomplete_reason),
-        ..current.origin.answer(AnswerStatus::Result, &text)
+        ..current.source.text_answer(AnswerStatus::Result, &text)
     }
 }
 
@@ -286,7 +289,7 @@ async fn read_redis_log(
     let logs_to_output =
         log_file.is_empty() || log_file.starts_with("/dev/std") || log_file.contains("/fd/");
     if logs_to_output {
-        return Ok(source.answer(AnswerStatus::Result, &output));
+        return Ok(source.text_answer(AnswerStatus::Result, &output));
     }
 
     let directory = live_or_written_setting(world, instance, "dir").await?;
@@ -297,13 +300,13 @@ async fn read_redis_log(
         );
         return Ok(RequestAnswer {
             incomplete_reason: Some(incomplete_reason),
-            ..source.answer(AnswerStatus::Result, &output)
+            ..source.text_answer(AnswerStatus::Result, &output)
         });
     };
 
     let text = output + &content;
-    let mut answer = source.answer(AnswerStatus::Result, &text);
-    let logged_starts = text.matches(BANNER).count().max(1);
+    let mut answer = source.text_answer(AnswerStatus::Result, &text);
+    let logged_starts = text.matches(START_BANNER).count().max(1);
     if run_count > logged_starts {
         answer.incomplete_reason = Some(format!(
             "{log_file} did not outlive the restart; check the log before it, or set `logfile \"\"`"
@@ -319,7 +322,7 @@ async fn read_log_file(
     instance: &ServerInstance,
     path: &str,
 ) -> StepResult<Option<String>> {
-    if !instance.answers {
+    if !instance.is_responsive {
         return Ok(None);
     }
     let output = target.exec(&instance.container, &["cat", path], b"").await?;
@@ -336,7 +339,7 @@ async fn live_or_written_setting(
     instance: &ServerInstance,
     name: &str,
 ) -> StepResult<String> {
-    if instance.answers {
+    if instance.is_responsive {
         let reply = world.reply(&instance.endpoint, &["CONFIG", "GET", name]).await?;
         if let traffic::Answer::Value(name_and_value) = reply.answer
             && let Some(value) = name_and_value.to_json()[1].as_str()
@@ -374,7 +377,7 @@ async fn read_workload_log(
     let runs = earlier_logs::for_workload(world, &workload.object.key(), |run| {
         needs_earlier_logs && run.container == container
     });
-    Ok(prepend_earlier_runs(source.answer(AnswerStatus::Result, &text), &runs))
+    Ok(prepend_earlier_runs(source.text_answer(AnswerStatus::Result, &text), &runs))
 }
 
 /// Returns the log of a container, preceded by its log from before the last restart, if any.

@@ -11,7 +11,7 @@
 use super::{
     addressee::{Receivers, receivers, service_endpoint},
     answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
-    form::{KEY, no_write_before, require_key},
+    form::{KEY_PLACEHOLDER, no_write_before, require_key},
 };
 use crate::{
     manifest::Place,
@@ -41,16 +41,16 @@ use std::{
 /// The timeouts of a command to a Service while an injected fault has not been healed yet.
 const LIMITS_DURING_FAULT: Limits = Limits { connect_ms: 5000, answer_ms: 5000 };
 /// If a step sends one of these commands with a password and no user, it only tests whether the
-/// login works. Spaces separate the names, as [`StepCommand::is`] expects.
-const PROBES: &str = "DBSIZE ECHO EXISTS GET INFO";
+/// login works. Spaces separate the names, as [`StepCommand::is_one_of`] expects.
+const LOGIN_PROBE_COMMANDS: &str = "DBSIZE ECHO EXISTS GET INFO";
 /// The commands that run a script. They may write, although `COMMAND INFO` does not say so.
-const SCRIPTS: &str = "EVAL EVALSHA FCALL";
+const SCRIPT_COMMANDS: &str = "EVAL EVALSHA FCALL";
 
 /// A Redis command as a step writes it, with its addressee and login.
 #[derive(Clone)]
 pub(super) struct RedisRequest {
     pub(super) command: StepCommand,
-    pub(super) to: Addressee,
+    pub(super) addressee: Addressee,
     login: LoginOverride,
     /// Whether the step expects an error. The command is then sent under its usual name, even if
     /// `rename-command` has given it another one.
@@ -61,7 +61,7 @@ pub(super) struct RedisRequest {
 pub(super) struct RedisCalls {
     pub(super) calls: Vec<RedisCall>,
     /// Describes the receivers that should be running and are not.
-    pub(super) missing: Option<String>,
+    pub(super) missing_message: Option<String>,
 }
 
 /// A command for one receiver.
@@ -93,7 +93,7 @@ pub(super) struct Receiver {
 struct ReceiverSet {
     running: Vec<Receiver>,
     /// Describes the receivers that should be running and are not.
-    missing: Option<String>,
+    missing_message: Option<String>,
 }
 
 /// The servers that have taken writes, by their address. Their connections stay open for a `WAIT`.
@@ -112,7 +112,7 @@ enum ConnectionUse {
 
 /// A series of writes to one addressee. On a Cluster they may reach several shards.
 struct WriteSeries {
-    to: Addressee,
+    addressee: Addressee,
     /// The index of the step that sent the last write.
     last_step: usize,
     servers: WrittenServers,
@@ -136,7 +136,7 @@ impl RedisRequest {
         let expects_refusal = check.is_some_and(|check| {
             matches!(check.comparison, CheckComparison::Error(_)) && !check.forbids_a_status()
         });
-        Ok(Self { command, to: addressee, login, expects_refusal })
+        Ok(Self { command, addressee, login, expects_refusal })
     }
 
     /// Fails for a command whose effect ends with its connection, because no later step could see
@@ -150,7 +150,7 @@ impl RedisRequest {
     }
 
     /// Prepares one call for each receiver and key.
-    pub(super) async fn calls(
+    pub(super) async fn prepare_calls(
         &self,
         world: &mut World,
         repetition: &Repetition,
@@ -164,8 +164,11 @@ impl RedisRequest {
 
         let is_wait =
             self.command.scope() == Some(CommandScope::LastWrite) && !self.expects_refusal;
-        let ReceiverSet { running, missing: missing_message } = if is_wait {
-            ReceiverSet { running: self.receivers_of_last_write(world, repetition)?, missing: None }
+        let ReceiverSet { running, missing_message } = if is_wait {
+            ReceiverSet {
+                running: self.receivers_of_last_write(world, repetition)?,
+                missing_message: None,
+            }
         } else {
             self.find_receivers(world, key_pattern.is_some(), timeout).await?
         };
@@ -183,7 +186,7 @@ impl RedisRequest {
             let commands = match key_pattern {
                 Some(pattern) => {
                     let keys = scan_keys(world, &receiver, pattern).await?;
-                    keys.iter().map(|key| self.command.replacing(KEY, key)).collect()
+                    keys.iter().map(|key| self.command.replacing(KEY_PLACEHOLDER, key)).collect()
                 }
                 None => vec![self.command.clone()],
             };
@@ -193,20 +196,27 @@ impl RedisRequest {
                     receiver: receiver.clone(),
                     command,
                     connection: connection.clone(),
-                    follows_redirects: matches!(self.to, Addressee::Master | Addressee::Service(_)),
+                    follows_redirects: matches!(
+                        self.addressee,
+                        Addressee::Master | Addressee::Service(_)
+                    ),
                     is_probe: self.is_probe(),
                 });
             }
         }
-        Ok(RedisCalls { calls, missing: missing_message })
+        Ok(RedisCalls { calls, missing_message })
     }
 
     /// Whether the step tests the login or the connection, and not the command itself.
     fn is_probe(&self) -> bool {
         match &self.login {
             LoginOverride::As { password: None, .. } => true,
-            LoginOverride::As { user: None, .. } if self.command.is(PROBES) => true,
-            _ => self.command.is("PING"),
+            LoginOverride::As { user: None, .. }
+                if self.command.is_one_of(LOGIN_PROBE_COMMANDS) =>
+            {
+                true
+            }
+            _ => self.command.is_one_of("PING"),
         }
     }
 
@@ -238,25 +248,25 @@ impl RedisRequest {
         is_for_each_key: bool,
         timeout: Duration,
     ) -> StepResult<ReceiverSet> {
-        if let Addressee::Service(name) = &self.to {
+        if let Addressee::Service(name) = &self.addressee {
             if is_for_each_key {
                 return Err(Failure::broken(
                     "a Service may lead to only some of the keys; send the command to each master",
                 ));
             }
             let receiver = service_receiver(world, name, timeout).await?;
-            return Ok(ReceiverSet { running: vec![receiver], missing: None });
+            return Ok(ReceiverSet { running: vec![receiver], missing_message: None });
         }
 
-        let Receivers { all: instances, missing: missing_message } =
-            receivers(world, &self.to, timeout).await?;
+        let Receivers { instances, missing_message } =
+            receivers(world, &self.addressee, timeout).await?;
         let mut running: Vec<Receiver> =
             instances.into_iter().map(|instance| self.instance_receiver(instance)).collect();
-        let needs_one_master = self.to == Addressee::Master
+        let needs_one_master = self.addressee == Addressee::Master
             && !is_for_each_key
             && self.command.scope() != Some(CommandScope::Server);
         if !needs_one_master || running.is_empty() {
-            return Ok(ReceiverSet { running, missing: missing_message });
+            return Ok(ReceiverSet { running, missing_message });
         }
 
         // Only the first master gets the command.
@@ -275,16 +285,16 @@ impl RedisRequest {
         }
         // Missing masters need no message here: if the key's shard has no master, the command
         // itself gets an error.
-        Ok(ReceiverSet { running, missing: None })
+        Ok(ReceiverSet { running, missing_message: None })
     }
 
     /// Returns the receiver for a Redis or a Sentinel. If the server answered the last poll, it
     /// gets long timeouts.
     fn instance_receiver(&self, instance: ServerInstance) -> Receiver {
         // In `CONFIG GET name` and `CONFIG SET name …`, the third word names the setting.
-        let setting_position = if self.command.is("CONFIG") { 2 } else { 0 };
+        let setting_position = if self.command.is_one_of("CONFIG") { 2 } else { 0 };
         let setting = self.command.words().into_iter().nth(setting_position).unwrap_or_default();
-        let limits = if instance.answers { Limits::PATIENT } else { Limits::default() };
+        let limits = if instance.is_responsive { Limits::PATIENT } else { Limits::default() };
         Receiver {
             place: instance.place_of_setting(&setting),
             title: instance.name,
@@ -329,7 +339,7 @@ impl RedisRequest {
         running: &[Receiver],
     ) -> StepResult<ConnectionUse> {
         let has_later_wait =
-            world.stage.case.scenario.steps.iter().skip(world.step + 1).any(sends_wait);
+            world.stage.case.scenario.steps.iter().skip(world.step_index + 1).any(sends_wait);
         if !has_later_wait || running.is_empty() {
             forget_last_write(world);
             return Ok(ConnectionUse::New);
@@ -358,7 +368,8 @@ impl RedisRequest {
         // command may then be a write.
         let flags_allow_write =
             flags.is_none_or(|flags| flags.is_empty() || flags.contains(&"write".into()));
-        Ok(self.command.is(SCRIPTS) || (flags_allow_write && !self.command.is_report()))
+        Ok(self.command.is_one_of(SCRIPT_COMMANDS)
+            || (flags_allow_write && !self.command.is_report()))
     }
 
     /// Adds this write to the current series, or starts a new series. Returns the servers of the
@@ -366,13 +377,15 @@ impl RedisRequest {
     fn record_write(&self, world: &mut World) -> WrittenServers {
         let earlier = world.state.get_mut::<LastWrite>().0.take();
         let servers = match earlier {
-            Some(series) if series.to == self.to && !series.has_ended(world) => series.servers,
+            Some(series) if series.addressee == self.addressee && !series.has_ended(world) => {
+                series.servers
+            }
             _ => WrittenServers::default(),
         };
 
         let series = WriteSeries {
-            to: self.to.clone(),
-            last_step: world.step,
+            addressee: self.addressee.clone(),
+            last_step: world.step_index,
             servers: Arc::clone(&servers),
         };
         world.state.get_mut::<LastWrite>().0 = Some(series);
@@ -387,7 +400,7 @@ impl RedisRequest {
         repetition: &Repetition,
     ) -> StepResult<Vec<Receiver>> {
         match (&world.state.get::<LastWrite>().0, repetition) {
-            (Some(series), Repetition::Times(_)) if series.to == self.to => {
+            (Some(series), Repetition::Times(_)) if series.addressee == self.addressee => {
                 let servers = series.servers.lock().unwrap_or_else(PoisonError::into_inner);
                 Ok(servers.values().cloned().collect())
             }
@@ -400,7 +413,7 @@ impl WriteSeries {
     /// Whether a step since the last write has ended the series. A `WAIT` ends it. So does a fault,
     /// because another Redis may be master afterwards.
     fn has_ended(&self, world: &World) -> bool {
-        let earlier_steps = world.stage.case.scenario.steps.iter().take(world.step);
+        let earlier_steps = world.stage.case.scenario.steps.iter().take(world.step_index);
         let mut steps_since = earlier_steps.skip(self.last_step);
         steps_since.any(|step| sends_wait(step) || Property::InjectsFault.applies_to(step))
     }
@@ -424,7 +437,7 @@ async fn service_receiver(
 }
 
 /// Whether the command may have reached the server that has its key.
-fn has_arrived(outcome: &CommandOutcome) -> bool {
+fn may_have_arrived(outcome: &CommandOutcome) -> bool {
     match outcome {
         CommandOutcome::Error(error) => !error.starts_with("MOVED "),
         CommandOutcome::Reply(_) | CommandOutcome::Unknown(_) => true,
@@ -491,7 +504,7 @@ async fn scan_keys(
 
 impl RedisCall {
     /// Describes the command and its receiver, for the answers that this call produces.
-    pub(super) fn origin(&self) -> AnswerSource {
+    pub(super) fn answer_source(&self) -> AnswerSource {
         AnswerSource {
             title: self.receiver.title.clone(),
             place: Some(self.receiver.place.clone()),
@@ -510,8 +523,7 @@ impl RedisCall {
 
         let mut answers = Vec::new();
         for outcome in outcomes {
-            answers
-                .push(RequestAnswer { took: duration, ..self.answer_from(outcome, connections)? });
+            answers.push(RequestAnswer { duration, ..self.answer_from(outcome, connections)? });
         }
         Ok(answers)
     }
@@ -530,7 +542,8 @@ impl RedisCall {
             ConnectionUse::ResumeLastWrite => SessionMode::Resume(address.clone()),
         };
         // Only a scan that starts at its first page is continued to the end.
-        let cursor = if self.command.begins_at_first_page() { self.command.cursor() } else { None };
+        let cursor =
+            if self.command.begins_at_first_page() { self.command.cursor_position() } else { None };
         let request = CommandRequest {
             command: self.command.bytes().iter().cloned().map(Bytes).collect(),
             connections,
@@ -539,10 +552,10 @@ impl RedisCall {
             session,
             limits: self.receiver.limits,
         };
-        let outcomes = self.client.ask(&receiver.endpoint, request).await?;
+        let outcomes = self.client.send_step_command(&receiver.endpoint, request).await?;
 
         if let ConnectionUse::KeepForWait(servers) = &self.connection
-            && outcomes.iter().any(has_arrived)
+            && outcomes.iter().any(may_have_arrived)
         {
             let mut servers = servers.lock().unwrap_or_else(PoisonError::into_inner);
             servers.insert(address, receiver.clone());
@@ -581,13 +594,15 @@ impl RedisCall {
         outcome: CommandOutcome,
         connections: usize,
     ) -> StepResult<RequestAnswer> {
-        let source = self.origin();
+        let source = self.answer_source();
         match outcome {
-            CommandOutcome::Reply(tree) => Ok(source.reply(&self.command, &tree)),
-            CommandOutcome::Unknown(reason) => Ok(source.answer(AnswerStatus::NoAnswer, &reason)),
+            CommandOutcome::Reply(tree) => Ok(source.reply_answer(&self.command, &tree)),
+            CommandOutcome::Unknown(reason) => {
+                Ok(source.text_answer(AnswerStatus::NoAnswer, &reason))
+            }
             CommandOutcome::SessionEnded => Err(no_write_before(&self.command)),
             CommandOutcome::NotSent(reason) if was_not_sent(&reason) => {
-                Ok(source.answer(AnswerStatus::NotSent, &reason))
+                Ok(source.text_answer(AnswerStatus::NotSent, &reason))
             }
             // As an ordinary error, this one would be mistaken for the refusal of a wrong password.
             CommandOutcome::NotSent(error) if error.contains("without any password configured") => {
@@ -596,7 +611,7 @@ impl RedisCall {
             }
             CommandOutcome::NotSent(error) | CommandOutcome::Error(error) => {
                 let status = AnswerStatus::Error(self.classify_error(&error, connections));
-                Ok(source.answer(status, &error))
+                Ok(source.text_answer(status, &error))
             }
         }
     }
@@ -605,7 +620,8 @@ impl RedisCall {
     /// connections, a refused login or connection counts as a refusal of the request itself.
     fn classify_error(&self, error: &str, connections: usize) -> ErrorOrigin {
         // An error of Redis begins with its code in capitals.
-        let is_from_redis = error.starts_with(char::is_uppercase) || self.command.is(SCRIPTS);
+        let is_from_redis =
+            error.starts_with(char::is_uppercase) || self.command.is_one_of(SCRIPT_COMMANDS);
         let error_origin = if is_from_redis {
             ErrorOrigin::classify(error, Some(&self.command))
         } else {

@@ -21,7 +21,7 @@ use crate::{base::glob::Glob, scenario::steps::words::StepCommand};
 /// Whether the selected value contains the wanted text.
 pub(super) fn contains(wanted: &str, actual: &SelectedValue, answer: &RequestAnswer) -> Truth {
     let value = &actual.value;
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     let alias = requested_alias(wanted, actual);
     let text = alias.unwrap_or(&value.text);
 
@@ -71,13 +71,13 @@ fn requested_alias<'s>(wanted: &str, actual: &'s SelectedValue) -> Option<&'s st
 /// Whether an object or a file has the wanted text, but only in a `#` comment.
 fn is_commented_out(wanted: &str, actual: &SelectedValue, answer: &RequestAnswer) -> bool {
     let may_have_comments =
-        matches!(answer.origin.kind, AnswerKind::Object(_) | AnswerKind::File(_))
-            && !answer.origin.title.ends_with(".md");
+        matches!(answer.source.kind, AnswerKind::Object(_) | AnswerKind::File(_))
+            && !answer.source.title.ends_with(".md");
     if !may_have_comments || wanted.contains('#') {
         return false;
     }
 
-    let is_whole_file = matches!(answer.origin.kind, AnswerKind::File(_)) && actual.is_whole;
+    let is_whole_file = matches!(answer.source.kind, AnswerKind::File(_)) && actual.is_whole;
     let text = if is_whole_file { actual.value.text.clone() } else { actual.value.outline() };
     let active_lines: Vec<&str> = text.lines().map(without_comment).collect();
     text.contains(wanted) && !active_lines.join("\n").contains(wanted)
@@ -98,14 +98,14 @@ fn outlines(actual: &SelectedValue, answer: &RequestAnswer, wanted: &str) -> Vec
 
     // Defaults are searched only if the step asks for a value, as in `type: ClusterIP`. A search
     // for a field's name alone must not find a field that the manifests do not write.
-    if let AnswerKind::Object(object) = &answer.origin.kind
+    if let AnswerKind::Object(object) = &answer.source.kind
         && actual.is_whole
     {
         let with_defaults = object::with_defaults(object);
         let is_wanted =
             |value: &TypedValue| matches!(value.shape, Shape::Text) && value.text == wanted;
         let is_name_and_value = without_syntax(wanted).contains(": ");
-        if is_name_and_value || with_defaults.has(&is_wanted) {
+        if is_name_and_value || with_defaults.has_value_where(&is_wanted) {
             texts.push(with_defaults.outline());
         }
     }
@@ -149,7 +149,11 @@ fn normalized(text: &str) -> String {
 
 /// Returns a vacuous result if the value lacks the wanted text but may mean the same. For example,
 /// an image without a tag means `latest`.
-pub(super) fn implied(wanted: &str, actual: &SelectedValue, kind: &AnswerKind) -> Option<Truth> {
+pub(super) fn vacuous_if_implied(
+    wanted: &str,
+    actual: &SelectedValue,
+    kind: &AnswerKind,
+) -> Option<Truth> {
     let text = &actual.value.text;
 
     let binds_all_addresses =
@@ -169,7 +173,8 @@ pub(super) fn implied(wanted: &str, actual: &SelectedValue, kind: &AnswerKind) -
 
     let allows_all_commands =
         kind.is_command("ACL|GETUSER") && text.contains("+@all") && !text.contains(" -");
-    if allows_all_commands && (wanted.starts_with(['+', '@']) || StepCommand::is_name(wanted)) {
+    if allows_all_commands && (wanted.starts_with(['+', '@']) || StepCommand::is_known_name(wanted))
+    {
         return Some(Truth::vacuous("+@all allows every command; send ACL DRYRUN"));
     }
     None
@@ -179,9 +184,9 @@ pub(super) fn implied(wanted: &str, actual: &SelectedValue, kind: &AnswerKind) -
 /// step.
 fn judge_failed_search(wanted: &str, actual: &SelectedValue, answer: &RequestAnswer) -> Truth {
     let text = &actual.value.text;
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     if let Some(vacuous_result) =
-        nothing_to_search(actual, answer).or_else(|| implied(wanted, actual, kind))
+        vacuous_if_empty(actual, answer).or_else(|| vacuous_if_implied(wanted, actual, kind))
     {
         return vacuous_result;
     }
@@ -221,12 +226,12 @@ fn judge_failed_search(wanted: &str, actual: &SelectedValue, answer: &RequestAns
 
 /// Returns a vacuous result if there was nothing to search. An empty list of keys, an empty setting
 /// and an empty output are real answers.
-fn nothing_to_search(actual: &SelectedValue, answer: &RequestAnswer) -> Option<Truth> {
+fn vacuous_if_empty(actual: &SelectedValue, answer: &RequestAnswer) -> Option<Truth> {
     if !actual.is_whole || !answer.value.text.is_empty() {
         return None;
     }
 
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     let reason = match (kind, answer.status) {
         (AnswerKind::Log, _) | (AnswerKind::Other, AnswerStatus::Exit(_)) => {
             "the log has no lines, so nothing was searched; let the program log to its output"
@@ -253,7 +258,7 @@ pub(super) fn matches(pattern: &str, actual: &SelectedValue, answer: &RequestAns
     if looks_like_regex(pattern) || needs_other_wildcards(pattern, &glob, &actual.value) {
         return Truth::unknown("only * is special in a pattern; write it like \"page:*\"");
     }
-    nothing_to_search(actual, answer).unwrap_or(Truth::No)
+    vacuous_if_empty(actual, answer).unwrap_or(Truth::No)
 }
 
 /// Matches the pattern against each item of a list or a set, or else against the value's text.
@@ -285,7 +290,7 @@ fn looks_like_regex(pattern: &str) -> bool {
 /// Whether a scalar within the value would match only if `.*` and `?` were wildcards too.
 fn needs_other_wildcards(pattern: &str, glob: &Glob, value: &TypedValue) -> bool {
     let lenient_glob = Glob::stars(&pattern.replace(".*", "*").replace('?', "*"));
-    value.has(&|item| {
+    value.has_value_where(&|item| {
         !item.has_parts() && !glob.matches(&item.text) && lenient_glob.matches(&item.text)
     })
 }

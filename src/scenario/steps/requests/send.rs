@@ -82,7 +82,7 @@ pub(super) enum RequestAction {
 #[derive(Clone)]
 pub(super) struct Leg {
     /// Describes the request and its receiver, and builds the answers.
-    pub(super) origin: AnswerSource,
+    pub(super) source: AnswerSource,
     pub(super) call: RequestCall,
 }
 
@@ -120,7 +120,7 @@ impl RequestAction {
         call: RequestCall,
         workloads: Vec<ObjectKey>,
     ) -> Self {
-        Self::Fixed(Box::new(Leg { origin: source, call }), workloads)
+        Self::Fixed(Box::new(Leg { source, call }), workloads)
     }
 }
 
@@ -140,7 +140,8 @@ impl StepRequest {
                 ResolvedRequest { legs: vec![Leg::clone(leg)], workloads: workloads.clone() }
             }
             RequestAction::Redis(request) => {
-                let calls = Box::pin(request.calls(world, &self.repetition, timeout)).await?;
+                let calls =
+                    Box::pin(request.prepare_calls(world, &self.repetition, timeout)).await?;
                 resolve_redis_calls(calls)
             }
             RequestAction::Shell { script, to } => {
@@ -173,7 +174,7 @@ impl StepRequest {
         // Record the reasons why these answers may prove less than they seem to.
         keys::mark_empty_answers(world, &mut answers);
         cookies::qualify_pass(world);
-        stand_in::record(world, &answers, None);
+        stand_in::record_assumptions(world, &answers, None);
 
         // A key may expire between the scan and its command.
         if matches!(self.repetition, Repetition::EachKey(_)) {
@@ -190,7 +191,7 @@ impl StepRequest {
     /// `SHUTDOWN` is. Does nothing for a request to an application, or for a check that repeats an
     /// earlier request.
     async fn watch_effect(&self, world: &mut World, legs: &[Leg]) {
-        let Some(step) = world.stage.case.scenario.steps.get(world.step) else {
+        let Some(step) = world.stage.case.scenario.steps.get(world.step_index) else {
             return;
         };
         let is_for_application = legs
@@ -204,20 +205,25 @@ impl StepRequest {
         // Looking up the receivers of a Redis command polls Redis, unless the receiver is a
         // Service.
         let was_redis_just_polled = match &self.action {
-            RequestAction::Redis(request) => !matches!(request.to, Addressee::Service(_)),
+            RequestAction::Redis(request) => !matches!(request.addressee, Addressee::Service(_)),
             _ => false,
         };
         if !was_redis_just_polled {
             watch::poll_redis(world).await;
         }
-        watch::watch_redis(world, &step_text);
+        watch::begin_watched_action(world, &step_text);
     }
 
     /// Records which workloads get the request, and whether it reads from replicas that have not
     /// synchronised since a fault.
     fn record_receivers(&self, world: &mut World, workloads: &[ObjectKey]) {
         for workload in workloads {
-            world.fault.requests.entry(workload.clone()).or_default().insert(world.step);
+            world
+                .fault_timeline
+                .request_steps
+                .entry(workload.clone())
+                .or_default()
+                .insert(world.step_index);
         }
 
         if let RequestAction::Redis(request) = &self.action
@@ -226,8 +232,8 @@ impl StepRequest {
         {
             let first_step = 0;
             let is_recovering =
-                world.fault.has_hit_redis_since(first_step) && !run.has_lasting_fault();
-            world.fault.has_read_stale_replica =
+                world.fault_timeline.has_hit_redis_since(first_step) && !run.has_lasting_fault();
+            world.fault_timeline.has_read_stale_replica =
                 is_recovering && run.view().replicas().any(|(_, replica)| !replica.link_up);
         }
     }
@@ -240,17 +246,17 @@ impl StepRequest {
         };
         let is_for_all_keys =
             matches!(&self.repetition, Repetition::EachKey(pattern) if pattern == "*");
-        let deletes_each_key = is_for_all_keys && call.command.is("DEL UNLINK");
+        let deletes_each_key = is_for_all_keys && call.command.is_one_of("DEL UNLINK");
 
-        if call.command.is("FLUSHALL") {
+        if call.command.is_one_of("FLUSHALL") {
             let all_databases = None;
             data::record_flush(world, all_databases);
-        } else if call.command.is("FLUSHDB") || deletes_each_key {
+        } else if call.command.is_one_of("FLUSHDB") || deletes_each_key {
             data::record_flush(world, Some(call.receiver.endpoint.db));
         } else {
             return Ok(());
         }
-        Box::pin(backup::save_deletion(world)).await
+        Box::pin(backup::replace_snapshots_after_deletion(world)).await
     }
 
     /// Sends each leg as often as the repetition says: in rounds one after another, or as copies at
@@ -302,9 +308,9 @@ impl StepRequest {
 fn resolve_redis_calls(redis_calls: RedisCalls) -> ResolvedRequest {
     let mut legs = Vec::new();
     for call in redis_calls.calls {
-        legs.push(Leg { origin: call.origin(), call: RequestCall::Redis(Box::new(call)) });
+        legs.push(Leg { source: call.answer_source(), call: RequestCall::Redis(Box::new(call)) });
     }
-    legs.extend(redis_calls.missing.map(Leg::for_missing_receivers));
+    legs.extend(redis_calls.missing_message.map(Leg::for_missing_receivers));
     ResolvedRequest { legs, workloads: Vec::new() }
 }
 
@@ -325,8 +331,7 @@ async fn resolve_script(
         return Ok(ResolvedRequest { legs: vec![leg], workloads: vec![workload.object.key()] });
     }
 
-    let Receivers { all: instances, missing: missing_message } =
-        receivers(world, addressee, timeout).await?;
+    let Receivers { instances, missing_message } = receivers(world, addressee, timeout).await?;
     let mut legs = Vec::new();
     for instance in instances {
         legs.push(Leg::for_script(script, instance.container, instance.server.id.place));
@@ -336,14 +341,14 @@ async fn resolve_script(
 }
 
 fn may_read_data_of_replicas(request: &RedisRequest) -> bool {
-    matches!(request.to, Addressee::EachReplica | Addressee::EachRedis)
-        && !request.command.is("CONFIG INFO PING ROLE")
+    matches!(request.addressee, Addressee::EachReplica | Addressee::EachRedis)
+        && !request.command.is_one_of("CONFIG INFO PING ROLE")
 }
 
 /// Whether the answer is a special value that means a missing key, such as the reply -2 to `TTL`.
 fn says_no_such_key(answer: &RequestAnswer) -> bool {
     !answer.value.has_parts()
-        && answer.origin.kind.meaning().explain_special(&answer.text) == Some(NO_SUCH_KEY)
+        && answer.source.kind.meaning().explain_special(&answer.text) == Some(NO_SUCH_KEY)
 }
 
 /// Fails if a request got no answer because the client pod ran out of file descriptors.
@@ -363,7 +368,7 @@ fn require_enough_file_descriptors(answers: &[RequestAnswer]) -> StepResult {
 /// it got no answer and took at least a second.
 fn require_no_series_of_timeouts(answers: &[RequestAnswer]) -> StepResult {
     let is_timeout =
-        |answer: &&RequestAnswer| answer.status.is_unanswered() && answer.took.as_secs() >= 1;
+        |answer: &&RequestAnswer| answer.status.is_unanswered() && answer.duration.as_secs() >= 1;
     let timeouts_in_a_row = answers.iter().rev().take_while(is_timeout).count();
     if timeouts_in_a_row >= MAX_TIMEOUTS
         && let Some(last) = answers.last()
@@ -382,12 +387,12 @@ impl Leg {
             place: Some(place),
             kind: AnswerKind::Script(script.to_owned()),
         };
-        Self { origin: source, call: RequestCall::Shell(container, script.to_owned()) }
+        Self { source, call: RequestCall::Shell(container, script.to_owned()) }
     }
 
     fn for_missing_receivers(message: String) -> Self {
         Self {
-            origin: AnswerSource {
+            source: AnswerSource {
                 title: "the request".into(),
                 place: None,
                 kind: AnswerKind::Other,
@@ -426,7 +431,7 @@ impl Leg {
             if was_sent || time_left.is_zero() {
                 Ok(Poll::Ready(answers))
             } else {
-                Ok(Poll::Pending(format!("a connection for {}", self.origin.title), time_left))
+                Ok(Poll::Pending(format!("a connection for {}", self.source.title), time_left))
             }
         })
         .await
@@ -435,7 +440,7 @@ impl Leg {
     /// Makes one attempt to send the request. Only a Redis command has several `copies` here.
     async fn attempt(&self, copies: usize, target: &dyn Target) -> StepResult<Vec<RequestAnswer>> {
         let started_at = Instant::now();
-        let source = &self.origin;
+        let source = &self.source;
 
         let answer = match &self.call {
             RequestCall::Http(client, request, cookies) => {
@@ -459,36 +464,36 @@ impl Leg {
             }
             RequestCall::Local(command) => {
                 let (code, output, standard_error) = Box::pin(command.run()).await?;
-                source.output(code, &output, &standard_error)
+                source.shell_answer(code, &output, &standard_error)
             }
             RequestCall::Job(job) => {
                 let (code, log) = Box::pin(job.run(target)).await?;
-                source.answer(logged_errors::job_status(code, &log), &log)
+                source.text_answer(logged_errors::job_status(code, &log), &log)
             }
             RequestCall::Redis(call) => return call.send(copies).await,
-            RequestCall::Missing(message) => source.answer(AnswerStatus::NotSent, message),
+            RequestCall::Missing(message) => source.text_answer(AnswerStatus::NotSent, message),
         };
 
-        Ok(vec![RequestAnswer { took: started_at.elapsed(), ..answer }])
+        Ok(vec![RequestAnswer { duration: started_at.elapsed(), ..answer }])
     }
 }
 
 /// Returns the answer for a request that got no response. The reason shows whether it was sent.
 fn answer_for_silence(source: &AnswerSource, reason: &str) -> RequestAnswer {
     let status = if was_not_sent(reason) { AnswerStatus::NotSent } else { AnswerStatus::NoAnswer };
-    source.answer(status, reason)
+    source.text_answer(status, reason)
 }
 
 fn answer_for_tool(source: &AnswerSource, result: ToolCallResult) -> RequestAnswer {
     match result {
         ToolCallResult::Done(content) => {
-            source.answer(AnswerStatus::Result, &TypedValue::from_json(&content).text)
+            source.text_answer(AnswerStatus::Result, &TypedValue::from_json(&content).text)
         }
         ToolCallResult::Refused(reason) => {
-            source.answer(AnswerStatus::Error(ErrorOrigin::Request), &reason)
+            source.text_answer(AnswerStatus::Error(ErrorOrigin::Request), &reason)
         }
         ToolCallResult::Unreached(reason) => answer_for_silence(source, &reason),
-        ToolCallResult::Failed(reason) => source.answer(AnswerStatus::NoAnswer, &reason),
+        ToolCallResult::Failed(reason) => source.text_answer(AnswerStatus::NoAnswer, &reason),
     }
 }
 
@@ -502,5 +507,5 @@ fn answer_for_script(source: &AnswerSource, output: &ExecOutput) -> StepResult<R
             shell::without_reports(&stderr).trim()
         )));
     }
-    Ok(source.output(output.code, &String::from_utf8_lossy(&output.stdout), &stderr))
+    Ok(source.shell_answer(output.code, &String::from_utf8_lossy(&output.stdout), &stderr))
 }

@@ -5,7 +5,7 @@
 //! problem that it sees, the watcher writes a *report*: a marked line on standard error.
 //! [`hidden_error`] reads these reports after the command has run.
 
-use crate::{base::products::FORKS, scenario::steps::words::StepCommand};
+use crate::{base::products::REDIS_AND_FORKS, scenario::steps::words::StepCommand};
 
 /// The codes with which the errors of Redis begin. `redis-cli` prints such an error, and still
 /// exits with 0.
@@ -14,18 +14,18 @@ const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECA
                            NOSCRIPT OOM READONLY TRYAGAIN WRONGPASS WRONGTYPE";
 /// Begins each report of the watcher. The rest of the line is an error of Redis or an exit code.
 /// For an empty reply, the rest is empty.
-const MARK: &str = "redis-conformance-saw:";
+const REPORT_MARKER: &str = "redis-conformance-saw:";
 /// The report that is written if the container lacks the tools that the watcher needs.
-const UNWATCHED: &str = "unwatched";
+const UNWATCHED_REPORT: &str = "unwatched";
 /// The script of the watcher. It runs its arguments as a command, and passes on that command's
 /// output and exit code. [`prelude`] fills in the placeholders `MARK` and `CODES`.
 ///
 /// `tee` copies the output to `sed`, which reports an empty first line and each line that begins
 /// with an error code. `case` then reports a failed exit, except for the code 141, which means a
 /// closed pipe. All reports go to file descriptor 9.
-const WATCHER: &str = r#"exec 6>&1; code=$({ { { "$@"; echo $? >&7; } | tee /dev/fd/8 | LC_ALL=C sed -n -E -e "1s/^\$/MARK/p" -e "s/^(.error. |error:.|ERROR,.)?((CODES) )/MARK\2/p" >&9; } 8>&1 | cat >&6; } 7>&1); case $code in 0|141) ;; *) echo "MARK$code" >&9 ;; esac; exit $code"#;
+const WATCHER_SCRIPT: &str = r#"exec 6>&1; code=$({ { { "$@"; echo $? >&7; } | tee /dev/fd/8 | LC_ALL=C sed -n -E -e "1s/^\$/MARK/p" -e "s/^(.error. |error:.|ERROR,.)?((CODES) )/MARK\2/p" >&9; } 8>&1 | cat >&6; } 7>&1); case $code in 0|141) ;; *) echo "MARK$code" >&9 ;; esac; exit $code"#;
 /// With one of these arguments, `redis-cli` runs until `timeout` stops it.
-const ENDLESS: [&str; 8] = [
+const ENDLESS_ARGUMENTS: [&str; 8] = [
     "MONITOR",
     "SUBSCRIBE",
     "PSUBSCRIBE",
@@ -79,7 +79,7 @@ fn needs_watcher(script: &str) -> bool {
         script.replace("&&", "").replace(">&", "").replace("&>", "").contains('&');
     let would_be_disturbed = has_background_job || script.contains("command -v");
     let expects_failure = ["until ", "while !", "PONG"].iter().any(|word| script.contains(word));
-    if !StepCommand::has_cli(script) || would_be_disturbed || expects_failure {
+    if !StepCommand::calls_redis_cli(script) || would_be_disturbed || expects_failure {
         return false;
     }
 
@@ -90,8 +90,9 @@ fn needs_watcher(script: &str) -> bool {
 /// Whether the script calls `redis-cli` without the watcher. That includes a call by its path,
 /// because the watcher is put in place by an alias.
 fn escapes_watcher(script: &str) -> bool {
-    let is_called_by_path = FORKS.iter().any(|fork| script.contains(&format!("/{fork}-cli ")));
-    StepCommand::has_cli(script) && (is_called_by_path || !needs_watcher(script))
+    let is_called_by_path =
+        REDIS_AND_FORKS.iter().any(|fork| script.contains(&format!("/{fork}-cli ")));
+    StepCommand::calls_redis_cli(script) && (is_called_by_path || !needs_watcher(script))
 }
 
 /// Whether the script's pipe or `$(…)` would have given the same output if `redis-cli` had printed
@@ -118,7 +119,9 @@ pub(super) fn prelude(script: &str) -> String {
         return String::new();
     }
 
-    let watcher = WATCHER.replace("MARK", MARK).replace("CODES", &ERROR_CODES.replace(' ', "|"));
+    let watcher = WATCHER_SCRIPT
+        .replace("MARK", REPORT_MARKER)
+        .replace("CODES", &ERROR_CODES.replace(' ', "|"));
     // Shell functions would not work: in dash, the name of a function cannot have a hyphen.
     let aliases: Vec<String> = programs_to_watch(script)
         .iter()
@@ -129,7 +132,7 @@ pub(super) fn prelude(script: &str) -> String {
         "[ \"$({ echo a | tee /dev/fd/8 8>&1 >/dev/null | sed -E s/a/b/ | cat; } 2>&1)\" = b ]";
     format!(
         "exec 9>&2; _watcher='{watcher}'; shopt -s expand_aliases 2>/dev/null || :; if \
-         {tools_test}; then alias {}; else echo {MARK}{UNWATCHED} >&2; fi\n",
+         {tools_test}; then alias {}; else echo {REPORT_MARKER}{UNWATCHED_REPORT} >&2; fi\n",
         aliases.join(" ")
     )
 }
@@ -137,10 +140,12 @@ pub(super) fn prelude(script: &str) -> String {
 /// Returns the clients that the script names, such as `redis-cli`, and the programs that start
 /// them.
 fn programs_to_watch(script: &str) -> Vec<String> {
-    let mut programs = Vec::from(FORKS.map(|fork| format!("{fork}-cli")));
+    let mut programs = Vec::from(REDIS_AND_FORKS.map(|fork| format!("{fork}-cli")));
     programs.retain(|program| script.contains(program));
 
-    for command in script.split(['|', ';', '&']).filter(|command| StepCommand::has_cli(command)) {
+    for command in
+        script.split(['|', ';', '&']).filter(|command| StepCommand::calls_redis_cli(command))
+    {
         let launchers = LAUNCHERS.into_iter().filter(|launcher| command.contains(launcher));
         programs.extend(launchers.map(String::from));
     }
@@ -149,7 +154,10 @@ fn programs_to_watch(script: &str) -> Vec<String> {
 
 /// Removes the watcher's reports from standard error, which leaves the script's own output.
 pub(super) fn without_reports(standard_error: &str) -> String {
-    standard_error.split_inclusive('\n').filter_map(|line| line.split(MARK).next()).collect()
+    standard_error
+        .split_inclusive('\n')
+        .filter_map(|line| line.split(REPORT_MARKER).next())
+        .collect()
 }
 
 /// Returns why the output and the exit code of a script cannot be trusted, with the remedy. Returns
@@ -162,7 +170,7 @@ pub(super) fn hidden_error(
 ) -> Option<String> {
     let mut reports: Vec<&str> = standard_error.lines().filter_map(report_in_line).collect();
     if escapes_watcher(script) {
-        reports.push(UNWATCHED);
+        reports.push(UNWATCHED_REPORT);
     }
     for report in reports {
         if let Some(problem) = problem_in_report(report, script, script_code, output) {
@@ -184,7 +192,7 @@ pub(super) fn hidden_error(
 
 /// Returns the watcher's report in a line of standard error, without the mark.
 fn report_in_line(line: &str) -> Option<&str> {
-    line.split_once(MARK).map(|(_, report)| report)
+    line.split_once(REPORT_MARKER).map(|(_, report)| report)
 }
 
 /// Whether a line of standard error shows that `grep`, or a program in a pipe, has failed.
@@ -197,7 +205,7 @@ fn is_hidden_failure(line: &str, script: &str) -> bool {
 /// Describes the problem that one report of the watcher shows. Returns `None` if the script does
 /// not hide that problem.
 fn problem_in_report(report: &str, script: &str, script_code: i32, output: &str) -> Option<String> {
-    if report == UNWATCHED {
+    if report == UNWATCHED_REPORT {
         return could_come_from_error(script, output).then(|| {
             "the command may hide an error of redis-cli, which cannot be watched here".into()
         });
@@ -234,7 +242,7 @@ fn hides_exit_code(script: &str, script_code: i32, cli_code: i32) -> bool {
 }
 
 fn is_endless_argument(word: &str) -> bool {
-    ENDLESS.iter().any(|endless| endless.eq_ignore_ascii_case(word))
+    ENDLESS_ARGUMENTS.iter().any(|endless| endless.eq_ignore_ascii_case(word))
 }
 
 /// Whether the script runs `grep` for `OK`, or for this error.

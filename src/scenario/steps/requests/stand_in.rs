@@ -36,7 +36,7 @@ struct ReplacedImage {
     /// Whether the stand-in may have a later version than the image.
     may_run_later_version: bool,
     /// The settings that are on in the manifests, and that the stand-in may run without.
-    turned_off: Vec<String>,
+    settings_turned_off: Vec<String>,
 }
 
 impl ReplacedImage {
@@ -66,7 +66,7 @@ impl ReplacedImage {
         }
 
         Some(Self {
-            turned_off,
+            settings_turned_off: turned_off,
             runs_other_version: applied.other_version(&image_name).is_some(),
             may_run_later_version: applied.may_run_later_version(&image_name),
             name: image_name,
@@ -90,28 +90,28 @@ impl ReplacedImage {
     /// Returns an assumption if the image might have answered differently.
     fn assumption_for_answer(&self, answer: &RequestAnswer) -> Option<Assumption> {
         if let Some(name) = unknown_command_name(&answer.text) {
-            if !self.image.may_add_command(&name, StepCommand::is_name(&name)) {
+            if !self.image.may_add_command(&name, StepCommand::is_known_name(&name)) {
                 return None;
             }
             let difference = format!("lacks {name}, which the image may have");
             return Some(self.assumption(VerdictEffect::Decides, &difference));
         }
 
-        if let Some(setting) = answer.origin.kind.setting() {
+        if let Some(setting) = answer.source.kind.setting() {
             if self.image.may_add_setting(&setting) {
                 let is_unknown_to_stand_in =
                     ["", NIL].contains(&answer.text.as_str()) || answer.status.is_error();
                 return is_unknown_to_stand_in
                     .then(|| self.assumption(VerdictEffect::Decides, &format!("lacks {setting}")));
             }
-            if self.turned_off.contains(&setting) && !answer.text.contains("yes") {
+            if self.settings_turned_off.contains(&setting) && !answer.text.contains("yes") {
                 return Some(
                     self.assumption(VerdictEffect::Decides, &format!("runs without {setting}")),
                 );
             }
         }
 
-        let command = answer.origin.kind.command()?;
+        let command = answer.source.kind.command()?;
         self.assumption_for_command(&command, answer)
     }
 
@@ -126,7 +126,7 @@ impl ReplacedImage {
             let difference = format!("has {}, which the image lacks", command.name());
             return Some(self.assumption(VerdictEffect::Decides, &difference));
         }
-        if command.is("MODULE|LIST") && self.image.has_modules() {
+        if command.is_one_of("MODULE|LIST") && self.image.has_modules() {
             return Some(self.assumption(VerdictEffect::Decides, "lacks the modules of the image"));
         }
         if answer.text.starts_with("ERR syntax error") && self.runs_other_version {
@@ -161,19 +161,23 @@ fn unknown_command_name(text: &str) -> Option<String> {
 
 /// Records the assumptions on which these answers depend. Call it for the step that gets the
 /// answers, without a `check`, and again for each step that checks them.
-pub(super) fn record(world: &mut World, answers: &[RequestAnswer], check: Option<&StepCheck>) {
+pub(super) fn record_assumptions(
+    world: &mut World,
+    answers: &[RequestAnswer],
+    check: Option<&StepCheck>,
+) {
     let answers: Vec<&RequestAnswer> =
         answers.iter().filter(|answer| is_from_server(answer)).collect();
     let Some(first_answer) = answers.first() else {
         return;
     };
 
-    let question = ServerQuestion::new(&first_answer.origin.kind, check);
+    let question = ServerQuestion::new(&first_answer.source.kind, check);
     if question.is_about_kernel() {
-        world.stage.assumed.touch(VerdictTopic::Kernel);
+        world.stage.assumptions.mark_topic(VerdictTopic::Kernel);
     }
     if answers.iter().any(|answer| is_failed_script(answer)) {
-        world.stage.assumed.touch(VerdictTopic::MissingFile);
+        world.stage.assumptions.mark_topic(VerdictTopic::MissingFile);
     }
 
     let Some(image) = ReplacedImage::find(&world.stage) else {
@@ -185,15 +189,15 @@ pub(super) fn record(world: &mut World, answers: &[RequestAnswer], check: Option
         assumptions.push(image.assumption_for_version(precision));
     }
     if !assumptions.is_empty() {
-        world.stage.assumed.touch(VerdictTopic::Version);
+        world.stage.assumptions.mark_topic(VerdictTopic::Version);
     }
-    world.stage.assumed.extend(assumptions);
+    world.stage.assumptions.extend(assumptions);
 }
 
 /// Whether the answer may come from Redis or its container, and not from a file or an application.
 fn is_from_server(answer: &RequestAnswer) -> bool {
     matches!(
-        answer.origin.kind,
+        answer.source.kind,
         RequestKind::Command(_)
             | RequestKind::Script(_)
             | RequestKind::Setting(_)
@@ -202,5 +206,5 @@ fn is_from_server(answer: &RequestAnswer) -> bool {
 }
 
 fn is_failed_script(answer: &RequestAnswer) -> bool {
-    matches!(answer.origin.kind, RequestKind::Script(_)) && answer.status.is_error()
+    matches!(answer.source.kind, RequestKind::Script(_)) && answer.status.is_error()
 }

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     base::redact::{
         Redactor,
-        names::{ANY, mentions},
+        names::{ALL_SECRET_KINDS, mentions},
     },
     scenario::steps::{
         Failure,
@@ -22,9 +22,9 @@ use crate::{
 
 /// The maximum number of characters of a quoted value. A longer one would hide the rest of the
 /// title.
-const LONGEST_VALUE: usize = 32;
+const MAX_VALUE_CHARS: usize = 32;
 /// The kinds of objects that hold no secrets, so that a message may quote their text.
-pub(super) const WITHOUT_SECRETS: [&str; 4] =
+pub(super) const KINDS_WITHOUT_SECRETS: [&str; 4] =
     ["NetworkPolicy", "PersistentVolumeClaim", "PodDisruptionBudget", "Service"];
 
 /// Gives the failure of a check the most exact title that fits. `actual` is the value that the
@@ -36,10 +36,10 @@ pub(super) fn add_for_check(
     actual: Option<&SelectedValue>,
     redactor: &Redactor,
 ) -> Failure {
-    if let AnswerKind::Missing(_) = answer.origin.kind {
+    if let AnswerKind::Missing(_) = answer.source.kind {
         return failure
             .titled(&format!("the {} is missing", short_name(answer)))
-            .titled(&format!("there is no {}", answer.origin.title));
+            .titled(&format!("there is no {}", answer.source.title));
     }
     if check.comparison.is_about_status() {
         return add_for_status(failure, answer, &describe_expectation(check));
@@ -53,7 +53,7 @@ pub(super) fn add_for_check(
     for value in [None, quoted_value.as_deref()] {
         let difference = describe_difference(check, is_present, value);
         for name in [format!("the {}", short_name(answer)), full_name(answer)] {
-            let subject = describe_part(&check.compared_part(), &answer.origin.kind, &name);
+            let subject = describe_part(&check.compared_part(), &answer.source.kind, &name);
             failure = failure.titled(&format!("{subject} {difference}"));
         }
     }
@@ -91,15 +91,15 @@ fn error_code(answer: &RequestAnswer) -> Option<&str> {
 /// Returns the most exact name of the request: a whole Redis command, or else the title of its
 /// answer.
 fn full_name(answer: &RequestAnswer) -> String {
-    match &answer.origin.kind {
+    match &answer.source.kind {
         AnswerKind::Command(command) => format!("`{command}`"),
-        _ => answer.origin.title.clone(),
+        _ => answer.source.title.clone(),
     }
 }
 
 /// Returns a name for the request, for when its full name is too long or has a path.
 fn short_name(answer: &RequestAnswer) -> String {
-    match &answer.origin.kind {
+    match &answer.source.kind {
         AnswerKind::Command(command) => format!("command {}", command.name()),
         AnswerKind::Object(object) => object.kind().to_owned(),
         AnswerKind::Script(_) => "command".to_owned(),
@@ -146,18 +146,18 @@ fn quotable_value(
     actual: &SelectedValue,
     redactor: &Redactor,
 ) -> Option<String> {
-    let kind = &answer.origin.kind;
+    let kind = &answer.source.kind;
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret")
-        || mentions(&actual.name, ANY);
+        || mentions(&actual.name, ALL_SECRET_KINDS);
     let is_harmless_object =
-        kind.document().is_some_and(|object| WITHOUT_SECRETS.contains(&object.kind()));
+        kind.document().is_some_and(|object| KINDS_WITHOUT_SECRETS.contains(&object.kind()));
     let may_contain_secret = actual.value.has_parts() && !is_harmless_object;
     if is_secret || may_contain_secret || matches!(kind, AnswerKind::File(_) | AnswerKind::Log) {
         return None;
     }
 
     let text = excerpt_for_message(&actual.value.text, redactor);
-    if text.chars().count() > LONGEST_VALUE {
+    if text.chars().count() > MAX_VALUE_CHARS {
         return None;
     }
     if matches!(kind, AnswerKind::Setting(_)) {

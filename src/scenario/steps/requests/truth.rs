@@ -35,7 +35,7 @@ impl Truth {
 
     /// Returns the result of the negated comparison: that of `does not contain` from that of
     /// `contains`.
-    pub(super) fn denied(self) -> Self {
+    pub(super) fn negated(self) -> Self {
         match self {
             Self::Yes => Self::No,
             Self::No => Self::Yes,

@@ -138,13 +138,15 @@ impl TypedValue {
     }
 
     /// Whether this value, or any value within it, satisfies the predicate.
-    pub(super) fn has(&self, predicate: &dyn Fn(&Self) -> bool) -> bool {
+    pub(super) fn has_value_where(&self, predicate: &dyn Fn(&Self) -> bool) -> bool {
         if predicate(self) {
             return true;
         }
         match &self.shape {
-            Shape::List(items) | Shape::Set(items) => items.iter().any(|item| item.has(predicate)),
-            Shape::Map(fields) => fields.iter().any(|(_, value)| value.has(predicate)),
+            Shape::List(items) | Shape::Set(items) => {
+                items.iter().any(|item| item.has_value_where(predicate))
+            }
+            Shape::Map(fields) => fields.iter().any(|(_, value)| value.has_value_where(predicate)),
             Shape::Nothing | Shape::Flag | Shape::Number | Shape::Text => false,
         }
     }

@@ -37,9 +37,9 @@ const STATUS_FIELDS: [StatusField; 3] = [
 ];
 
 /// Adds a caveat for each status that the check selects although its counter is 0.
-pub(super) fn record(world: &mut World, answers: &[RequestAnswer], check: &StepCheck) {
-    for answer in answers.iter().filter(|answer| answer.origin.kind.is_command("INFO")) {
-        let question = ServerQuestion::new(&answer.origin.kind, Some(check));
+pub(super) fn add_caveats(world: &mut World, answers: &[RequestAnswer], check: &StepCheck) {
+    for answer in answers.iter().filter(|answer| answer.source.kind.is_command("INFO")) {
+        let question = ServerQuestion::new(&answer.source.kind, Some(check));
         for StatusField { name, counter, meaning_of_zero } in STATUS_FIELDS {
             if question.selects(&[name]) && replies::field(&answer.text, counter) == Some("0") {
                 let label = format!("although {meaning_of_zero}");

@@ -11,9 +11,9 @@ use serde_json::{Value as Json, json};
 use std::{cmp::Ordering, mem::discriminant};
 
 /// An arbitrary text that a check is unlikely to expect.
-const OTHER: &str = "other";
+const ARBITRARY_TEXT: &str = "other";
 /// Settings that no plain number turns on, each with a value that does.
-const TURNED_ON: [(&str, &str); 2] = [("save", "3600 1"), ("notify-keyspace-events", "KEA")];
+const ENABLING_VALUES: [(&str, &str); 2] = [("save", "3600 1"), ("notify-keyspace-events", "KEA")];
 /// The round numbers that are proposed have at most this many digits.
 const MAX_DIGITS: u32 = 15;
 
@@ -34,11 +34,11 @@ pub(super) fn for_setting(name: &str, comparison: &CheckComparison) -> Vec<Strin
     for value in compared {
         candidates.push(if value.is_number { value.text.replace(' ', "") } else { value.text });
     }
-    if let AbsenceMarker::Unset(turned_off) = meaning.nothing {
+    if let AbsenceMarker::Unset(turned_off) = meaning.absence_marker {
         candidates.push(turned_off.to_owned());
         candidates.push(value_that_turns_on(name, meaning).to_owned());
     }
-    candidates.push(OTHER.to_owned());
+    candidates.push(ARBITRARY_TEXT.to_owned());
 
     // A text that is not a number would fail a check of a range too, but Redis would refuse it.
     if matches!(comparison, CheckComparison::Range(..)) {
@@ -47,10 +47,10 @@ pub(super) fn for_setting(name: &str, comparison: &CheckComparison) -> Vec<Strin
     candidates
 }
 
-/// Returns a value that turns the setting on: the one from [`TURNED_ON`], or else a size of 100 MB
-/// or a plain 60.
+/// Returns a value that turns the setting on: the one from [`ENABLING_VALUES`], or else a size of
+/// 100 MB or a plain 60.
 fn value_that_turns_on(name: &str, meaning: ValueMeaning) -> &'static str {
-    match TURNED_ON.iter().find(|(setting, _)| *setting == name) {
+    match ENABLING_VALUES.iter().find(|(setting, _)| *setting == name) {
         Some((_, value)) => value,
         None if matches!(meaning.unit, ImplicitUnit::Size(_)) => "100000000",
         None => "60",
@@ -76,16 +76,16 @@ pub(super) fn for_field(
 
     // The remaining candidates do not depend on the check.
     if let Some(current) = current {
-        candidates.extend(with_appended(current, OTHER));
+        candidates.extend(with_appended(current, ARBITRARY_TEXT));
     }
     candidates.extend([
         json!(true),
         json!(false),
         json!(1),
-        json!(OTHER),
-        json!([OTHER]),
+        json!(ARBITRARY_TEXT),
+        json!([ARBITRARY_TEXT]),
         json!([{}]),
-        json!({ OTHER: "1" }),
+        json!({ ARBITRARY_TEXT: "1" }),
         json!({}),
     ]);
 
@@ -115,7 +115,7 @@ fn candidates_from_text(
     if let Some(current) = current
         && matches!(comparison, CheckComparison::Contains(_))
     {
-        let without_text = current.to_string().replace(text, OTHER);
+        let without_text = current.to_string().replace(text, ARBITRARY_TEXT);
         candidates.extend(serde_json::from_str::<Json>(&without_text).ok());
     }
     candidates

@@ -55,7 +55,7 @@ pub(in crate::scenario::steps) async fn run_block(
     variables: &[(&str, &str)],
 ) -> StepResult {
     // A Compose file may bind-mount the data of the user's own Redis. No block may touch it.
-    let user_data_folders = world.stage.scope_of_runbooks().set.bound_data_folders();
+    let user_data_folders = world.stage.scope_of_runbooks().manifests.bound_data_folders();
     if let Some(folder) = user_data_folders.iter().find(|folder| names_folder(&block.text, folder))
     {
         return Err(refuse_user_data(name, folder));
@@ -130,8 +130,8 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<
         return Ok(SlowSnapshots::default());
     }
 
-    world.grounds.block_flushes |= has_word(script, &["flushall", "flushdb"]);
-    world.grounds.allows_loss |= may_delete_data(script);
+    world.premises.commands_may_flush |= has_word(script, &["flushall", "flushdb"]);
+    world.premises.allows_loss |= may_delete_data(script);
     await_first_sync(world).await?;
     // This prepares for a fault as usual, but injects nothing: the block itself is the fault.
     let similar_event = None;
@@ -139,7 +139,7 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<
     let slow_snapshots = SlowSnapshots::start_if_backup(world, script).await?;
     // An "operation" is an action whose effect on Redis only polling can show.
     watch::mark_operation(world);
-    watch::watch_redis(world, name);
+    watch::begin_watched_action(world, name);
 
     // A block may lose data without ending a process, so the whole run is judged as after a fault.
     let run = world.run().await?;
@@ -252,7 +252,7 @@ struct ProjectFile {
 
 /// Reads the Compose files, their env files, and the files that a service mounts.
 fn project_files(world: &World) -> Vec<ProjectFile> {
-    let manifests = world.stage.scope_of_runbooks().set;
+    let manifests = world.stage.scope_of_runbooks().manifests;
     let services: Vec<&Object> =
         manifests.objects.iter().filter(|object| object.is_of_compose()).collect();
     if services.is_empty() {
@@ -345,7 +345,7 @@ fn record_changed_files(world: &mut World, name: &str, files_before: &[ProjectFi
             "a change of the Compose file",
             text,
         );
-        world.stage.assumed.add(assumption.about(file.topic));
+        world.stage.assumptions.add(assumption.about(file.topic));
     }
 }
 
@@ -412,13 +412,13 @@ fn require_named_workloads_may_start(stage: &ScenarioStage, command: &[String]) 
 /// Records what the calls of `kubectl` and `docker` have applied, stopped, started or entered.
 async fn record_effects(world: &mut World, calls: &[KubectlCall]) {
     for call in calls {
-        world.stage.also_applied(&call.applied);
+        world.stage.record_also_applied(&call.applied);
     }
-    if calls.iter().any(|call| !call.lifecycle.stopped.is_empty()) {
-        world.stage.assumed.touch(VerdictTopic::Stop);
+    if calls.iter().any(|call| !call.container_effects.stopped.is_empty()) {
+        world.stage.assumptions.mark_topic(VerdictTopic::Stop);
     }
     if calls.iter().any(|call| enters_application(&world.stage, call)) {
-        world.stage.assumed.touch(VerdictTopic::Applications);
+        world.stage.assumptions.mark_topic(VerdictTopic::Applications);
     }
 
     watch::poll_redis(world).await;
@@ -426,13 +426,13 @@ async fn record_effects(world: &mut World, calls: &[KubectlCall]) {
         for call in calls {
             record_stops(run, call);
         }
-        world.stage.assumed.extend(run.dns_lookup_assumption());
+        world.stage.assumptions.extend(run.dns_lookup_assumption());
     }
 }
 
 /// Whether the call has run a command in a Compose service that is no Redis or Sentinel.
 fn enters_application(stage: &ScenarioStage, call: &KubectlCall) -> bool {
-    call.lifecycle.entered.iter().any(|workload| !runs_server(stage, workload))
+    call.container_effects.entered.iter().any(|workload| !runs_server(stage, workload))
 }
 
 fn runs_server(stage: &ScenarioStage, workload: &ObjectKey) -> bool {
@@ -441,11 +441,11 @@ fn runs_server(stage: &ScenarioStage, workload: &ObjectKey) -> bool {
 
 /// Records the containers that the call has stopped or started.
 fn record_stops(run: &SurvivalRun, call: &KubectlCall) {
-    for container in &call.lifecycle.stopped {
+    for container in &call.container_effects.stopped {
         let is_stopped = true;
         run.record_stop(container, is_stopped);
     }
-    for container in &call.lifecycle.started {
+    for container in &call.container_effects.started {
         let is_stopped = false;
         run.record_stop(container, is_stopped);
     }
@@ -516,7 +516,7 @@ async fn explain_failure(
     let data_directory = run.plan.redis.data.dir.as_str();
     // Unless the error is about the data of Redis, the call may have failed for lack of a file.
     if last_call.is_some_and(|call| !call.stderr.contains(data_directory)) {
-        world.stage.assumed.touch(VerdictTopic::MissingFile);
+        world.stage.assumptions.mark_topic(VerdictTopic::MissingFile);
     }
     run.poll().await?;
     // A Sentinel in TILT mode takes no part in a failover. If this machine has stalled too, the

@@ -39,7 +39,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
         world.stage.apply_only_namespaces().await?;
     }
 
-    let (path, text) = world.stage.tree_file("README.md").await?;
+    let (path, text) = world.stage.read_system_file("README.md").await?;
     let block = find_block(&Document::parse(&text, &path), &id)?;
     // A run that tests an untrusted change may not execute every script.
     world.stage.trust().admit_script(&block.text).map_err(Failure::skipped)?;
@@ -83,7 +83,7 @@ fn apply_mutant(world: &mut World, id: &str, block: Block) -> StepResult<Block> 
         let mutated_block = block
             .skip_line(removed_text, |line| line.contains(removed_text))
             .map_err(|error| Failure::broken(error.to_string()))?;
-        world.stage.mutated = true;
+        world.stage.is_mutated = true;
         return Ok(mutated_block);
     }
     Ok(block)
@@ -156,7 +156,7 @@ async fn everything_is_deleted(world: &mut World) -> StepResult {
     }
     let all_databases = None;
     data::record_flush(world, all_databases);
-    backup::save_deletion(world).await
+    backup::replace_snapshots_after_deletion(world).await
 }
 
 declare!(the_dump_is_laid_into_the_data_directory: InjectsFault);
@@ -176,7 +176,7 @@ async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> StepResu
         .stage
         .exec_stdout(&container, &["cp", "/tmp/dump.rdb", &format!("{directory}/{file}")])
         .await?;
-    world.grounds.files_were_deleted = true;
+    world.premises.files_were_deleted = true;
     Ok(())
 }
 

@@ -236,15 +236,15 @@ impl World {
     /// Starts clients if the next check is that of a restore, and no step has deleted the data.
     /// Their writes are newer than the backup, so a restore that replaces the data loses them. That
     /// loss shows that the restore has taken place.
-    pub(in crate::scenario::steps) async fn write_past_the_backup(
+    pub(in crate::scenario::steps) async fn start_clients_before_restore(
         &self,
         run: &SurvivalRun,
     ) -> StepResult {
         // A step's role is `Given`, `When` or `Then`, also if the step begins with `And`.
-        let later_steps = self.stage.case.scenario.steps.with_roles().skip(self.step + 1);
+        let later_steps = self.stage.case.scenario.steps.with_roles().skip(self.step_index + 1);
         let mut next_checks = later_steps.take_while(|(_, role)| *role != gherkin::StepType::When);
         let checks_restore = next_checks.any(|(step, _)| Property::ChecksRestore.applies_to(step));
-        if checks_restore && !self.grounds.data_was_deleted {
+        if checks_restore && !self.premises.data_was_deleted {
             run.start_clients().await?;
         }
         Ok(())
@@ -265,7 +265,7 @@ async fn check_restore(world: &mut World, failure_if_ignored: Option<Failure>) -
     } else if let Some(failure) = failure_if_ignored {
         failure
     } else {
-        restore::nothing_restored(world).await
+        restore::nothing_restored_failure(world).await
     };
     let location = match blame::last_procedure(world) {
         Some(procedure) => Some(procedure.place.clone()),
@@ -278,16 +278,16 @@ async fn check_restore(world: &mut World, failure_if_ignored: Option<Failure>) -
 /// if the data was deleted or replaced before.
 async fn qualify_complete_restore(world: &mut World) -> StepResult {
     let run = world.run().await?;
-    let has_flushed = world.grounds.block_flushes;
+    let has_flushed = world.premises.commands_may_flush;
     let lost_later_writes = run
         .observation
         .borrow()
         .shards
         .iter()
         .all(|shard| shows_replaced_data(&shard.writes, has_flushed));
-    world.require_premise(Premise::DataGone, world.grounds.data_was_deleted || lost_later_writes);
+    world.require_premise(Premise::DataGone, world.premises.data_was_deleted || lost_later_writes);
     backup::qualify_restore(world);
-    world.grounds.allows_loss = true;
+    world.premises.allows_loss = true;
     drop(run);
 
     Box::pin(later_loss::qualify_kept_writes(world)).await

@@ -8,7 +8,7 @@ use crate::scenario::steps::{Failure, World};
 
 const NOTHING_RESTORED: &str = "the procedure restores nothing: every acknowledged write is lost";
 /// A procedure that contains one of these texts may keep Redis from saving over the copied file.
-const AVOIDS_SAVE: [&str; 6] = ["nosave", "set save", "scale", "stop", " down", "kill"];
+const SAVE_AVOIDING_TEXTS: [&str; 6] = ["nosave", "set save", "scale", "stop", " down", "kill"];
 
 /// Scenario state: the commands of all procedures so far, in lower case.
 #[derive(Default)]
@@ -53,7 +53,7 @@ pub(super) fn record_procedure(world: &mut World, commands: &str) {
 
 /// Returns the violation for a restore that brought nothing back, with its cause and its fix if
 /// they are known.
-pub(super) async fn nothing_restored(world: &mut World) -> Failure {
+pub(super) async fn nothing_restored_failure(world: &mut World) -> Failure {
     // The violation stands even if the settings cannot be read.
     let is_append_only = world.setting("appendonly").await.is_ok_and(|value| value == "yes");
     let has_save_points = world.setting("save").await.is_ok_and(|value| !value.is_empty());
@@ -100,7 +100,7 @@ fn find_obstacle(
     }
 
     let restarts = commands.contains("restart") || commands.contains("delete pod");
-    let avoids_save = AVOIDS_SAVE.iter().any(|words| commands.contains(words));
+    let avoids_save = SAVE_AVOIDING_TEXTS.iter().any(|words| commands.contains(words));
     (has_save_points && restarts && !avoids_save).then_some(RestoreObstacle::SaveAtShutdown)
 }
 

@@ -43,7 +43,7 @@ fn is_same_policy(left: &Value, right: &Value) -> bool {
 
 /// Allows all traffic to a pod of the test that has these labels. The pod simulates a service
 /// outside the cluster, about which the manifests' policies say nothing.
-pub(crate) async fn admit_to(
+pub(crate) async fn allow_traffic_to_pod(
     target: &dyn Target,
     namespace: &str,
     pod_name: &str,

@@ -6,7 +6,7 @@
 //! holds the manifests of a scenario and the environment that runs them.
 
 use crate::{
-    config_file::not_under_start,
+    config_file::not_started_message,
     manifest::{ManifestSet, Object, ObjectKey},
     scenario::steps::{Failure, StepResult, stage::ScenarioStage},
 };
@@ -27,12 +27,15 @@ impl ScenarioStage {
         if !self.not_started_by_config().contains(workload) {
             return Ok(());
         }
-        let name_in_report = self.set()?.get(workload).map(Object::subject).unwrap_or_default();
-        Err(Failure::broken(not_under_start(&name_in_report)))
+        let name_in_report = self.set()?.get(workload).map(Object::report_name).unwrap_or_default();
+        Err(Failure::broken(not_started_message(&name_in_report)))
     }
 
     /// Returns the manifests without the workloads that may not start.
-    pub(super) fn only_started(&self, mut manifests: Arc<ManifestSet>) -> Arc<ManifestSet> {
+    pub(super) fn without_excluded_workloads(
+        &self,
+        mut manifests: Arc<ManifestSet>,
+    ) -> Arc<ManifestSet> {
         let excluded = self.case.excluded_workloads(&manifests);
         if !excluded.is_empty() {
             Arc::make_mut(&mut manifests)
@@ -47,7 +50,7 @@ impl ScenarioStage {
     pub(super) fn remark_on_not_started(&self, manifests: &ManifestSet) {
         let excluded = self.case.excluded_workloads(manifests);
         let names: Vec<String> =
-            excluded.iter().filter_map(|key| manifests.get(key)).map(Object::subject).collect();
+            excluded.iter().filter_map(|key| manifests.get(key)).map(Object::report_name).collect();
         if !names.is_empty() {
             self.case.subject.remark(format!(
                 "not started, because `start` in the config file leaves them out: {}",

@@ -26,17 +26,17 @@ impl ScenarioStage {
     /// do not exist. Scenarios that share an environment apply them only once.
     pub(crate) async fn apply(&mut self, objects: &[Object]) -> StepResult {
         if self.set.is_some() {
-            self.needs_real_configuration()?;
+            self.require_real_configuration()?;
         }
         let objects: Vec<Object> =
             objects.iter().filter(|object| self.is_applied(&object.key())).cloned().collect();
         // Any change since the manifests were loaded is a difference from production.
-        if let Some(loaded_manifests) = &self.as_read {
-            self.assumed.extend(changes::between(loaded_manifests, &objects));
+        if let Some(loaded_manifests) = &self.set_as_loaded {
+            self.assumptions.extend(changes::between(loaded_manifests, &objects));
         }
 
         let applied = self.apply_once(&objects).await?;
-        self.assumed.extend(assumed::records_for_applied(self, &applied, &objects));
+        self.assumptions.extend(assumed::assumptions_for_applied(self, &applied, &objects));
         self.applied = Some(applied);
         Ok(())
     }
@@ -44,7 +44,7 @@ impl ScenarioStage {
     /// Applies the objects, unless another scenario has already applied them to the environment
     /// that both share.
     async fn apply_once(&mut self, objects: &[Object]) -> StepResult<Applied> {
-        let Some(shared_result) = self.places.applied(&self.case) else {
+        let Some(shared_result) = self.environments.applied(&self.case) else {
             return self.apply_with_prerequisites(objects).await;
         };
         let first_apply = shared_result.get_or_try_init(|| async {
@@ -71,10 +71,10 @@ impl ScenarioStage {
         to_apply.extend(self.missing_storage_classes(objects).await?);
         to_apply.extend(self.with_later_workloads_stopped(objects)?);
         let crashing_exporters = self.exporters_to_leave_out();
-        let to_apply = exporters::without(to_apply, &crashing_exporters);
+        let to_apply = exporters::remove_from(to_apply, &crashing_exporters);
 
         let mut applied = target.apply(&to_apply).await?;
-        self.remark_on(&applied, &to_apply);
+        self.remark_on_what_does_not_run(&applied, &to_apply);
         for WithoutProgram { owner, container, .. } in &crashing_exporters {
             self.case.subject.remark(format!(
                 "{owner}, container {container}, does not start and was left out to test the \
@@ -92,7 +92,7 @@ impl ScenarioStage {
         objects: &[Object],
         required: &ObjectKey,
     ) -> StepResult {
-        self.needs_real_configuration()?;
+        self.require_real_configuration()?;
         let target = self.target().await?;
         let mut to_apply = self.missing_namespaces(objects).await?;
         to_apply.extend_from_slice(objects);
@@ -110,7 +110,7 @@ impl ScenarioStage {
                 self,
                 Assumption::harmless(AssumptionKind::Removed, key.to_string(), text),
             );
-            self.refused.push(RefusedObject { key, place, reason });
+            self.refused_objects.push(RefusedObject { key, place, reason });
         }
 
         self.record_applied(&applied, &to_apply);
@@ -124,13 +124,17 @@ impl ScenarioStage {
         applied: &Applied,
         objects: &[Object],
     ) {
-        self.remark_on(applied, objects);
-        self.assumed.extend(assumed::records_for_applied(self, applied, objects));
+        self.remark_on_what_does_not_run(applied, objects);
+        self.assumptions.extend(assumed::assumptions_for_applied(self, applied, objects));
         self.applied = Some(applied.clone());
     }
 
     /// Adds remarks to the report about everything that the target has accepted but does not run.
-    pub(in crate::scenario::steps) fn remark_on(&self, applied: &Applied, objects: &[Object]) {
+    pub(in crate::scenario::steps) fn remark_on_what_does_not_run(
+        &self,
+        applied: &Applied,
+        objects: &[Object],
+    ) {
         for remark in self.condense_remarks(&applied.remarks) {
             self.case.subject.remark(remark);
         }
@@ -224,7 +228,7 @@ impl ScenarioStage {
             if self.has_cluster_object(objects, "Namespace", name).await? {
                 continue;
             }
-            assumed::announce(self, made_for_run(format!("namespace {name}")));
+            assumed::announce(self, made_for_run_assumption(format!("namespace {name}")));
             let json =
                 json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
             namespaces.push(Object::made(json, Place::default()));
@@ -248,7 +252,7 @@ impl ScenarioStage {
             }
             // This fails if the target cannot create storage classes.
             self.target().await?.capability(Capability::StorageClasses).await?;
-            assumed::announce(self, made_for_run(format!("storage class {name}")));
+            assumed::announce(self, made_for_run_assumption(format!("storage class {name}")));
             storage_classes.push(self.new_storage_class(name).await?);
         }
         Ok(storage_classes)
@@ -288,7 +292,7 @@ fn no_program_reason(image: &str) -> String {
 }
 
 /// Returns the assumption for an object that the run has created because no file defines it.
-fn made_for_run(subject: String) -> Assumption {
+fn made_for_run_assumption(subject: String) -> Assumption {
     let text = format!("{subject} is in no file; it was made for this run");
     Assumption::harmless(AssumptionKind::Invented, subject, text)
 }

@@ -35,13 +35,13 @@ use crate::{
 /// The assumptions of one scenario, and the topics that its verdict depends on so far.
 #[derive(Debug, Default)]
 pub(crate) struct ScenarioAssumptions {
-    records: Vec<Assumption>,
+    assumptions: Vec<Assumption>,
     topics: Vec<VerdictTopic>,
 }
 
 impl ScenarioAssumptions {
     pub(crate) fn add(&mut self, assumption: Assumption) {
-        push_new(&mut self.records, assumption);
+        push_new(&mut self.assumptions, assumption);
     }
 
     pub(crate) fn extend(&mut self, assumptions: impl IntoIterator<Item = Assumption>) {
@@ -51,7 +51,7 @@ impl ScenarioAssumptions {
     }
 
     /// Marks a topic as one that the verdict depends on.
-    pub(crate) fn touch(&mut self, topic: VerdictTopic) {
+    pub(crate) fn mark_topic(&mut self, topic: VerdictTopic) {
         push_new(&mut self.topics, topic);
     }
 
@@ -61,24 +61,24 @@ impl ScenarioAssumptions {
             .retain(|topic| !matches!(topic, VerdictTopic::Version | VerdictTopic::MissingFile));
     }
 
-    pub(crate) fn last(&self, kind: AssumptionKind) -> Option<&Assumption> {
-        self.records.iter().rfind(|assumption| assumption.kind == kind)
+    pub(crate) fn last_of_kind(&self, kind: AssumptionKind) -> Option<&Assumption> {
+        self.assumptions.iter().rfind(|assumption| assumption.kind == kind)
     }
 
     /// Removes the assumptions of a kind, once the run has shown that they do not matter.
     pub(crate) fn withdraw(&mut self, kind: AssumptionKind) {
-        self.records.retain(|assumption| assumption.kind != kind);
+        self.assumptions.retain(|assumption| assumption.kind != kind);
     }
 }
 
 /// Adds an assumption, and also puts its text among the report's notes about the whole system.
 pub(crate) fn announce(stage: &mut ScenarioStage, assumption: Assumption) {
     stage.case.subject.remark(&assumption.text);
-    stage.assumed.add(assumption);
+    stage.assumptions.add(assumption);
 }
 
 /// Returns all assumptions that the scenario has made so far.
-pub(crate) fn records(stage: &ScenarioStage) -> Vec<Assumption> {
+pub(crate) fn all_assumptions(stage: &ScenarioStage) -> Vec<Assumption> {
     let mut assumptions = Vec::new();
     // If the manifests have errors that the run could repair, scenarios use a repaired copy.
     if !stage.case.subject.repaired_errors().is_empty() {
@@ -91,9 +91,9 @@ pub(crate) fn records(stage: &ScenarioStage) -> Vec<Assumption> {
         ));
     }
     if let Some(manifests) = &stage.set {
-        assumptions.extend(inferred_namespace_record(manifests));
+        assumptions.extend(inferred_namespace_assumption(manifests));
     }
-    assumptions.extend_from_slice(&stage.assumed.records);
+    assumptions.extend_from_slice(&stage.assumptions.assumptions);
 
     let Ok(applied) = stage.applied() else { return assumptions };
     for left_out in &applied.without_program {
@@ -112,7 +112,7 @@ pub(crate) fn records(stage: &ScenarioStage) -> Vec<Assumption> {
 }
 
 /// Returns an assumption if the namespace of the objects had to be guessed.
-fn inferred_namespace_record(manifests: &ManifestSet) -> Option<Assumption> {
+fn inferred_namespace_assumption(manifests: &ManifestSet) -> Option<Assumption> {
     let (namespace, place) = manifests.inferred_namespace()?;
     let text = manifests.unstated_namespace_message().unwrap_or_else(|| {
         format!(
@@ -138,7 +138,7 @@ fn runs_server(stage: &ScenarioStage, workload: &ObjectKey) -> bool {
 pub(crate) fn check_pass_against_assumptions(stage: &ScenarioStage) -> StepResult<Vec<Qualifier>> {
     let mut topics = topics_of_steps(stage);
     topics.push(VerdictTopic::Start);
-    match check_against_assumptions(ProposedVerdict::Pass, &topics, &records(stage)) {
+    match check_against_assumptions(ProposedVerdict::Pass, &topics, &all_assumptions(stage)) {
         Ok(relevant) => Ok(relevant.into_iter().map(Qualifier::from_assumption).collect()),
         Err(assumption) => {
             Err(Failure::skipped(&assumption.text).due_to(Some(Circumstance::Assumption)))
@@ -154,24 +154,28 @@ pub(crate) fn check_failure_against_assumptions(
     is_failed_start: bool,
 ) -> Failure {
     let topics = if is_failed_start { vec![VerdictTopic::Start] } else { topics_of_steps(stage) };
-    match check_against_assumptions(ProposedVerdict::Failure, &topics, &records(stage)) {
-        Err(assumption) if failure.is_violation() => {
-            failure.held_against(Some(assumption.clone())).due_to(Some(Circumstance::Assumption))
-        }
+    match check_against_assumptions(ProposedVerdict::Failure, &topics, &all_assumptions(stage)) {
+        Err(assumption) if failure.is_violation() => failure
+            .skipped_if_explained_by(Some(assumption.clone()))
+            .due_to(Some(Circumstance::Assumption)),
         _ => failure,
     }
 }
 
 /// Whether an assumption may be the reason that Redis does not start.
 pub(crate) fn can_explain_failed_start(stage: &ScenarioStage) -> bool {
-    check_against_assumptions(ProposedVerdict::Failure, &[VerdictTopic::Start], &records(stage))
-        .is_err()
+    check_against_assumptions(
+        ProposedVerdict::Failure,
+        &[VerdictTopic::Start],
+        &all_assumptions(stage),
+    )
+    .is_err()
 }
 
 /// Returns the topics that the steps have marked, and those that follow from their faults.
 fn topics_of_steps(stage: &ScenarioStage) -> Vec<VerdictTopic> {
     let case = &stage.case;
-    let mut topics = stage.assumed.topics.clone();
+    let mut topics = stage.assumptions.topics.clone();
 
     if case.injected_events().any(|event| event.spec().graceful) {
         topics.push(VerdictTopic::Stop);
@@ -204,7 +208,7 @@ pub(crate) fn is_stand_in(stage: &ScenarioStage, applied: &Applied, image: &str)
 
 /// Returns an assumption for each setting that is too new for the server's image. The image would
 /// exit on such a setting, while its stand-in starts.
-pub(crate) fn too_new_setting_records(image: &str, server: &Server) -> Vec<Assumption> {
+pub(crate) fn too_new_setting_assumptions(image: &str, server: &Server) -> Vec<Assumption> {
     let config = &server.config;
     let known_settings = config.names().filter(|name| config.unknown(name).is_none());
     let sentinel_options = config
@@ -235,14 +239,14 @@ pub(crate) fn too_new_setting_records(image: &str, server: &Server) -> Vec<Assum
 
 /// Returns the assumptions that follow from applying these objects. `applied` is the target's
 /// report on them.
-pub(crate) fn records_for_applied(
+pub(crate) fn assumptions_for_applied(
     stage: &ScenarioStage,
     applied: &Applied,
     objects: &[Object],
 ) -> Vec<Assumption> {
     let mut assumptions = applied.assumed.clone();
     for container in all_containers(objects) {
-        assumptions.extend(image_record(stage, applied, &container));
+        assumptions.extend(image_assumption(stage, applied, &container));
     }
     assumptions.extend(ignored_application_fields(applied, objects));
 
@@ -261,7 +265,7 @@ pub(crate) fn records_for_applied(
 
     for container in all_containers(objects) {
         if is_stand_in(stage, applied, text(container.json, "/image")) {
-            assumptions.extend(tools::record(
+            assumptions.extend(tools::stand_in_assumption(
                 &manifests,
                 &container,
                 is_server(container.workload.object),
@@ -273,13 +277,13 @@ pub(crate) fn records_for_applied(
             assumptions.extend(object.ignored_fields());
         }
     }
-    if let Ok(written_manifests) = stage.written() {
+    if let Ok(written_manifests) = stage.written_manifests() {
         let index = ObjectIndex::new(&written_manifests);
         for server in &servers {
             assumptions.extend(roles.assumed_empty_volumes(&index, server));
         }
     }
-    assumptions.extend(image_volume_record(stage, applied, objects, &redis));
+    assumptions.extend(image_volume_assumption(stage, applied, objects, &redis));
     assumptions
 }
 
@@ -311,7 +315,7 @@ fn ignored_application_fields(applied: &Applied, objects: &[Object]) -> Vec<Assu
 
 /// Returns an assumption if Redis can write its data only to a volume that its image declares, and
 /// the run cannot tell whether the real image declares one.
-fn image_volume_record(
+fn image_volume_assumption(
     stage: &ScenarioStage,
     applied: &Applied,
     objects: &[Object],
@@ -345,7 +349,7 @@ fn image_volume_record(
 
 /// Returns an assumption if something else ran in place of the container's image, or if the image
 /// is built locally and may be stale.
-fn image_record(
+fn image_assumption(
     stage: &ScenarioStage,
     applied: &Applied,
     container: &Container<'_>,
@@ -355,7 +359,7 @@ fn image_record(
 
     if is_stand_in(stage, applied, image) {
         if service.is_built() {
-            return Some(skipped_dockerfile_record(stage, service, image));
+            return Some(skipped_dockerfile_assumption(stage, service, image));
         }
         let text = format!("programs of this machine ran in place of {image}");
         return Some(Assumption::new(AssumptionKind::StandIn, VerdictEffect::None, image, text));
@@ -377,7 +381,7 @@ fn image_record(
     if !is_built || applied.without_program.iter().any(|left_out| left_out.owner == service.key()) {
         return None;
     }
-    let assumption = stale_image_record(image);
+    let assumption = stale_image_assumption(image);
     if has_server_image(stage, container) {
         Some(assumption)
     } else {
@@ -392,7 +396,7 @@ fn has_server_image(stage: &ScenarioStage, container: &Container<'_>) -> bool {
 }
 
 /// Returns the assumption for a locally built image, which may be older than its sources.
-fn stale_image_record(image: &str) -> Assumption {
+fn stale_image_assumption(image: &str) -> Assumption {
     let name = match BuiltImage::from_reference(image) {
         Some(built) => built.name(),
         None => image.to_owned(),
@@ -411,7 +415,11 @@ fn stale_image_record(image: &str) -> Assumption {
 
 /// Returns the assumption for a Compose service with a `build`, whose `image` is named like an
 /// image that has a stand-in. The stand-in ran, and the Dockerfile was not used.
-fn skipped_dockerfile_record(stage: &ScenarioStage, service: &Object, image: &str) -> Assumption {
+fn skipped_dockerfile_assumption(
+    stage: &ScenarioStage,
+    service: &Object,
+    image: &str,
+) -> Assumption {
     let name = service.written_name();
     let qualifier = format!("without the Dockerfile of {name}");
     let text = format!(

@@ -19,7 +19,7 @@ const TLS_VOLUME: &str = "redis-conformance-tls";
 const MIN_REPLICAS: &str = "min-replicas-to-write";
 /// How a report names a changed field. Each entry has a part of the field's JSON pointer, and the
 /// name. The first match wins.
-const FIELDS: [(&str, &str); 10] = [
+const FIELD_NAMES: [(&str, &str); 10] = [
     ("/spec/replicas", "replica count"),
     ("/storageClassName", "storage class"),
     ("/spec/strategy", "strategy"),
@@ -78,19 +78,26 @@ pub(super) fn between(original_manifests: &ManifestSet, applied: &[Object]) -> V
 /// changes.
 ///
 /// The module `invented` handles the cases in which such an object can decide a verdict.
-pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<Assumption> {
+pub(super) fn for_generated_objects(
+    written: &ManifestSet,
+    completed: &ManifestSet,
+) -> Vec<Assumption> {
     let written = ObjectIndex::new(written);
     let mut assumptions = Vec::new();
     for object in &completed.objects {
         let original = written.get(&object.key());
         let text = match original {
-            None => format!("{} is in no file, and was made for this run", object.subject()),
+            None => format!("{} is in no file, and was made for this run", object.report_name()),
             Some(original) if original.json != object.json => {
-                format!("{} was changed to fit this cluster", object.subject())
+                format!("{} was changed to fit this cluster", object.report_name())
             }
             Some(_) => continue,
         };
-        assumptions.push(Assumption::harmless(AssumptionKind::Invented, object.subject(), text));
+        assumptions.push(Assumption::harmless(
+            AssumptionKind::Invented,
+            object.report_name(),
+            text,
+        ));
         assumptions.extend(original.and_then(ignored_runtime_class));
     }
     assumptions
@@ -103,7 +110,7 @@ fn ignored_runtime_class(object: &Object) -> Option<Assumption> {
     let name = object.str_at(&format!("{}/runtimeClassName", workload.pod_spec()))?;
     let text = format!(
         "{} asks for the RuntimeClass {name}, and the usual runtime ran in its place",
-        object.subject()
+        object.report_name()
     );
     let assumption =
         Assumption::new(AssumptionKind::Ignored, VerdictEffect::Helps, "`runtimeClassName`", text);
@@ -198,9 +205,10 @@ fn name_in_report(difference: &Difference) -> &str {
     }
 }
 
-/// Returns the name from [`FIELDS`], or else the last part of the pointer that is not a list index.
+/// Returns the name from [`FIELD_NAMES`], or else the last part of the pointer that is not a list
+/// index.
 fn field_name(pointer: &str) -> &str {
-    match FIELDS.iter().find(|(part, _)| pointer.contains(part)) {
+    match FIELD_NAMES.iter().find(|(part, _)| pointer.contains(part)) {
         Some((_, name)) => name,
         None => pointer.rsplit('/').find(|part| part.parse::<usize>().is_err()).unwrap_or_default(),
     }

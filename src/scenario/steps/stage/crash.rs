@@ -36,7 +36,7 @@ use std::{cell::RefCell, collections::BTreeSet, future::Future, sync::Arc, time:
 const WATCH_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// If a container reports the same missing tool this often, it is taken to wait for the tool in a
 /// loop.
-const REPEATS: usize = 5;
+const REPEATS_UNTIL_LOOP: usize = 5;
 
 impl ScenarioStage {
     /// Awaits `wait`, but fails as soon as a container of these workloads cannot start.
@@ -146,13 +146,13 @@ impl ScenarioStage {
 
         match failed.diagnose() {
             CrashDiagnosis::Runtime(text) => Failure::broken(text),
-            CrashDiagnosis::StandIn { lack, place } => needs_image(lack, &place),
-            CrashDiagnosis::NoTools { image, place } => needs_tools(&image, &place),
+            CrashDiagnosis::StandIn { lack, place } => needs_image_failure(lack, &place),
+            CrashDiagnosis::NoTools { image, place } => needs_tools_failure(&image, &place),
             // The container refers to something that the manifests lack, and that may exist in
             // production. That is a violation only if the run has generated everything that the
             // manifests need from outside.
             CrashDiagnosis::NotCreated { cause, place }
-                if obstacle.missing && !self.is_complete =>
+                if obstacle.missing && !self.has_only_needed_objects =>
             {
                 let text =
                     format!("{}, at {place}; add what is missing to the manifests", cause.text);
@@ -167,7 +167,7 @@ impl ScenarioStage {
                     .titled(&title)
                     .standing_at([place])
                     .caused_by(cause)
-                    .held_against(assumption)
+                    .skipped_if_explained_by(assumption)
             }
             CrashDiagnosis::Exits { cause, place } => {
                 // Search the kubelet's error too, because it names a program that is missing.
@@ -183,7 +183,7 @@ impl ScenarioStage {
                     .caused_by(cause);
                 match self.assumption_for_crash(&object.key()) {
                     Ok(crash_assumption) => {
-                        failure.held_against(crash_assumption.or(file_assumption))
+                        failure.skipped_if_explained_by(crash_assumption.or(file_assumption))
                     }
                     Err(error) => error,
                 }
@@ -284,7 +284,7 @@ impl MissingToolWatch {
     /// Returns a failure if the container runs on a stand-in and keeps missing a tool.
     async fn check_log(&self, workload: &Object, container: ContainerRef) -> Option<Failure> {
         let (image, place) = image_of(workload, &container.container)?;
-        let stand_in = ImageStandIn::applied(&self.applied, &image)?;
+        let stand_in = ImageStandIn::for_applied_image(&self.applied, &image)?;
         if self.started.borrow().contains(&container) {
             return None;
         }
@@ -299,7 +299,7 @@ impl MissingToolWatch {
         }
 
         let gap = repeatedly_missing_tool(stand_in, &log)?;
-        Some(needs_image(gap, &place))
+        Some(needs_image_failure(gap, &place))
     }
 }
 
@@ -313,20 +313,20 @@ fn quote_log(lines: &[String]) -> String {
 
 /// Returns the failure for a container that needs its real image, because the stand-in lacks
 /// something.
-fn needs_image(gap: StandInGap, place: &Place) -> Failure {
-    Failure::unsupported(Capability::Program(gap.record.subject.clone()), gap.message_at(place))
-        .held_against(Some(gap.record))
+fn needs_image_failure(gap: StandInGap, place: &Place) -> Failure {
+    Failure::unsupported(Capability::Program(gap.assumption.subject.clone()), gap.message_at(place))
+        .skipped_if_explained_by(Some(gap.assumption))
 }
 
 /// Returns the failure for an image in which our init container cannot prepare a Compose volume.
-fn needs_tools(image: &str, place: &Place) -> Failure {
+fn needs_tools_failure(image: &str, place: &Place) -> Failure {
     let text = format!(
         "{image} lacks the shell or the tools with which a cluster prepares the volume at {place}"
     );
     let reason = format!("{text}; use the target local or docker");
     let assumption = Assumption::hindering(AssumptionKind::StandIn, image, text);
     Failure::unsupported(Capability::Program(image.to_owned()), reason)
-        .held_against(Some(assumption))
+        .skipped_if_explained_by(Some(assumption))
 }
 
 /// Returns the running containers whose script may delay a Redis or a Sentinel: that server's own
@@ -353,13 +353,13 @@ async fn starting_containers(
     Ok(containers)
 }
 
-/// Returns the last tool that the log reports as missing, if that line occurs at least [`REPEATS`]
-/// times.
+/// Returns the last tool that the log reports as missing, if that line occurs at least
+/// [`REPEATS_UNTIL_LOOP`] times.
 fn repeatedly_missing_tool(stand_in: ImageStandIn<'_>, log: &str) -> Option<StandInGap> {
     for line in log.lines().rev() {
-        if let Some(gap) = stand_in.lacks_program([line]) {
+        if let Some(gap) = stand_in.find_missing_program([line]) {
             let count = log.lines().filter(|other| *other == line).count();
-            return if count >= REPEATS { Some(gap) } else { None };
+            return if count >= REPEATS_UNTIL_LOOP { Some(gap) } else { None };
         }
     }
     None

@@ -45,7 +45,7 @@ impl ExampleApi {
             .iter()
             .find(|left_out| left_out.owner == id.workload && left_out.container == id.name);
         if let Some(left_out) = left_out {
-            return Err(self.no_program(left_out));
+            return Err(self.no_program_failure(left_out));
         }
         stage.require_program(&id.workload, self.program)?;
 
@@ -57,13 +57,13 @@ impl ExampleApi {
         {
             let problem =
                 format!("the example cannot stand in for {}, which {mismatch}", id.workload);
-            return Err(self.missing(&problem));
+            return Err(self.missing_api_failure(&problem));
         }
         Ok(())
     }
 
     /// Returns the failure for a container that was left out because its image has no program.
-    fn no_program(&self, left_out: &WithoutProgram) -> Failure {
+    fn no_program_failure(&self, left_out: &WithoutProgram) -> Failure {
         let cause = left_out.reason.as_deref().unwrap_or("no program here stands for it");
         let entry = format!("images: {{ \"{}\": /path/to/program }}", left_out.image);
         let reason = format!(
@@ -76,7 +76,7 @@ impl ExampleApi {
 
     /// Returns the failure that skips the scenario because the application lacks this API. That is
     /// no fault of the manifests.
-    pub(crate) fn missing(&self, problem: &str) -> Failure {
+    pub(crate) fn missing_api_failure(&self, problem: &str) -> Failure {
         let entries: Vec<String> = self
             .guarantees
             .iter()
@@ -92,10 +92,10 @@ impl ExampleApi {
         ))
     }
 
-    /// Replaces a violation, such as a failed wait for the application, with [`Self::missing`].
-    /// Other failures are returned unchanged.
+    /// Replaces a violation, such as a failed wait for the application, with
+    /// [`Self::missing_api_failure`]. Other failures are returned unchanged.
     pub(crate) fn missing_if_violated(&self, failure: Failure, problem: &str) -> Failure {
-        if failure.is_violation() { self.missing(problem) } else { failure }
+        if failure.is_violation() { self.missing_api_failure(problem) } else { failure }
     }
 
     fn requirement(&self) -> String {

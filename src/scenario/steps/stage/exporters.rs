@@ -8,7 +8,7 @@
 use crate::{
     manifest::{ManifestSet, Object, Workload, roles::ContainerId},
     scenario::{
-        case::{DEPLOYS, ExporterCrash},
+        case::{DEPLOYS_TAG, ExporterCrash},
         steps::{
             Failure, StepResult,
             stage::{ScenarioStage, live::pods_of},
@@ -30,14 +30,14 @@ impl ScenarioStage {
     /// about deploying the manifests keeps its exporters, unless it shares its deployment.
     pub(super) fn exporters_to_leave_out(&self) -> Vec<WithoutProgram> {
         let shares_deployment = self.case.manner() == Manner::Looks;
-        let keeps_exporters = self.case.is_tagged(DEPLOYS) && !shares_deployment;
+        let keeps_exporters = self.case.is_tagged(DEPLOYS_TAG) && !shares_deployment;
         if keeps_exporters {
             return Vec::new();
         }
 
         let Some(set) = &self.set else { return Vec::new() };
         let mut crashes = self.case.subject.crashes();
-        crashes.retain(|crash| set.hashes() == crash.manifests);
+        crashes.retain(|crash| set.hashes() == crash.manifest_hashes);
         crashes.into_iter().map(|crash| crash.exporter).collect()
     }
 
@@ -52,7 +52,7 @@ impl ScenarioStage {
     /// Records the exporters that crash beside a Redis or a Sentinel. Returns whether another
     /// attempt would leave out an exporter that ran in this one.
     pub(in crate::scenario::steps) async fn find_crashing_exporters(&mut self) -> StepResult<bool> {
-        if self.is_complete || self.case.mutant.is_some() || self.applied.is_none() {
+        if self.has_only_needed_objects || self.case.mutant.is_some() || self.applied.is_none() {
             return Ok(false);
         }
         let set = self.set()?;
@@ -111,7 +111,7 @@ fn exporter_crash(
         reason: Some(cause.text.clone()),
     };
     Some(ExporterCrash {
-        manifests: set.hashes(),
+        manifest_hashes: set.hashes(),
         exporter,
         cause,
         places: failure.places().to_vec(),
@@ -119,7 +119,7 @@ fn exporter_crash(
 }
 
 /// Returns the objects without the containers of these exporters.
-pub(super) fn without(mut objects: Vec<Object>, exporters: &[WithoutProgram]) -> Vec<Object> {
+pub(super) fn remove_from(mut objects: Vec<Object>, exporters: &[WithoutProgram]) -> Vec<Object> {
     for exporter in exporters {
         if let Some(object) = objects.iter_mut().find(|object| object.key() == exporter.owner) {
             remove_container(object, &exporter.container);

@@ -73,7 +73,7 @@ pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String
 }
 
 /// Returns the assumption that the stand-in for this object may explain a failure.
-fn stand_in_record(key: &ObjectKey) -> Assumption {
+fn stand_in_assumption(key: &ObjectKey) -> Assumption {
     Assumption::hindering(AssumptionKind::Invented, key.to_string(), supply_advice(key))
 }
 
@@ -113,7 +113,7 @@ fn missing_for_service(service: &Object) -> Option<Assumption> {
     if let Some(names) = service.unset_variables() {
         return Some(Assumption::hindering(
             AssumptionKind::Invented,
-            service.subject(),
+            service.report_name(),
             format!("it may need the unset variables {names}"),
         ));
     }
@@ -123,7 +123,7 @@ fn missing_for_service(service: &Object) -> Option<Assumption> {
             "it got only the top-level files of the folder that is bound at {folder}; put the \
              others into its image"
         );
-        return Some(Assumption::hindering(AssumptionKind::Ignored, service.subject(), text));
+        return Some(Assumption::hindering(AssumptionKind::Ignored, service.report_name(), text));
     }
 
     let ignored_fields = service.ignored_fields_of_application();
@@ -136,7 +136,7 @@ fn missing_for_service(service: &Object) -> Option<Assumption> {
 impl ScenarioStage {
     /// Returns the stand-ins for the Secrets and ConfigMaps that a workload reads.
     pub(crate) fn stand_ins_of(&self, workload: &ObjectKey) -> StepResult<Vec<ObjectKey>> {
-        let missing = self.written()?.missing_for([workload.clone()]).into_iter();
+        let missing = self.written_manifests()?.missing_for([workload.clone()]).into_iter();
         Ok(missing
             .filter(|key| self.is_stand_in(key) && key.kind != "PersistentVolumeClaim")
             .collect())
@@ -144,7 +144,7 @@ impl ScenarioStage {
 
     /// Skips the scenario if a relevant variable of the workload has an invented value.
     /// `is_relevant` receives the name of the container and the name of the variable.
-    pub(crate) fn needs_real_variables(
+    pub(crate) fn require_real_variables(
         &self,
         workload: &ObjectKey,
         is_relevant: impl Fn(&str, &str) -> bool,
@@ -165,8 +165,8 @@ impl ScenarioStage {
     }
 
     /// Skips the scenario if the configuration of a Redis or a Sentinel is invented.
-    pub(super) fn needs_real_configuration(&mut self) -> StepResult {
-        let written = Roles::of(self.written()?.as_ref());
+    pub(super) fn require_real_configuration(&mut self) -> StepResult {
+        let written = Roles::of(self.written_manifests()?.as_ref());
         for server in self.roles()?.servers() {
             if let Some(reason) = invented_config(&written, server) {
                 return Err(Failure::absent(reason));
@@ -176,7 +176,7 @@ impl ScenarioStage {
             if self.stand_ins_of(&id.workload)?.is_empty() {
                 continue;
             }
-            self.needs_real_variables(&id.workload, |container, name| {
+            self.require_real_variables(&id.workload, |container, name| {
                 container == id.name && !is_credential(name)
             })?;
             self.record_settings_of(&id.workload)?;
@@ -186,8 +186,8 @@ impl ScenarioStage {
 
     /// Skips the scenario if an application's settings for Redis are invented, other than its
     /// address and its credentials.
-    pub(super) fn needs_real_settings(&mut self, application: &ObjectKey) -> StepResult {
-        self.needs_real_variables(application, |_, name| is_redis_setting(name))?;
+    pub(super) fn require_real_settings(&mut self, application: &ObjectKey) -> StepResult {
+        self.require_real_variables(application, |_, name| is_redis_setting(name))?;
         self.record_certificate(self.set()?.as_ref());
         self.record_settings_of(application)
     }
@@ -196,7 +196,7 @@ impl ScenarioStage {
     /// only the real CA.
     pub(super) fn record_certificate(&mut self, set: &ManifestSet) {
         if let Some(object_with_certificate) = set.generated_certificate() {
-            self.assumed.add(stand_in_record(&object_with_certificate));
+            self.assumptions.add(stand_in_assumption(&object_with_certificate));
         }
     }
 
@@ -205,7 +205,7 @@ impl ScenarioStage {
     fn record_settings_of(&mut self, workload: &ObjectKey) -> StepResult {
         let stand_ins = self.stand_ins_of(workload)?;
         if let Some(config_map) = stand_ins.iter().find(|key| key.kind == "ConfigMap") {
-            self.assumed.add(stand_in_record(config_map));
+            self.assumptions.add(stand_in_assumption(config_map));
         }
         Ok(())
     }
@@ -222,7 +222,7 @@ impl ScenarioStage {
         if let Some(assumption) = missing_on_volume(&written, &workload.key(), container, log) {
             return Some(assumption);
         }
-        if !self.is_complete {
+        if !self.has_only_needed_objects {
             return None;
         }
 
@@ -233,7 +233,7 @@ impl ScenarioStage {
             let Some((source, _)) = container.source_of_file(word) else { continue };
             let is_stand_in = set.get(&source).is_some() && written.get(&source).is_none();
             if is_stand_in {
-                return Some(stand_in_record(&source));
+                return Some(stand_in_assumption(&source));
             }
         }
         None
@@ -252,7 +252,7 @@ impl ScenarioStage {
             // Redis accepts any password, while an application may check its credentials.
             let is_harmless = is_redis && set.get(key).is_some_and(holds_only_credentials);
             if !is_harmless {
-                return Ok(Some(stand_in_record(key)));
+                return Ok(Some(stand_in_assumption(key)));
             }
         }
         Ok(set.get(workload).and_then(missing_for_service))

@@ -18,7 +18,7 @@ use crate::{
         Failure, StepResult, World,
         stage::{
             ScenarioStage,
-            live::{container_in, describe, pods_of},
+            live::{container_in, describe_pods, pods_of},
             names,
         },
     },
@@ -37,7 +37,7 @@ use std::{
 /// How long a run may take, unless its `activeDeadlineSeconds` is shorter.
 const TIME_LIMIT: Duration = Duration::from_mins(3);
 /// The exit code of a shell that does not find a program.
-const NOT_FOUND: i32 = 127;
+const COMMAND_NOT_FOUND: i32 = 127;
 /// How many characters of the job's name begin the name of a run, which must fit in a label.
 const NAME_PREFIX_LENGTH: usize = 40;
 
@@ -70,7 +70,7 @@ pub(in crate::scenario::steps) fn find<'s>(
 ) -> StepResult<&'s Object> {
     let jobs: Vec<&Object> =
         set.workloads().filter(can_run_as_job).map(|workload| workload.object).collect();
-    names::only("Job or CronJob", name, &jobs)
+    names::find_unique("Job or CronJob", name, &jobs)
 }
 
 /// Whether the workload may run to completion. A service that Docker always restarts never does.
@@ -88,7 +88,7 @@ pub(in crate::scenario::steps) async fn prepare(
 ) -> StepResult<RunnableJob> {
     let stage = &mut world.stage;
     let set = stage.set()?;
-    let key = find(stage.written()?.as_ref(), name)?.key();
+    let key = find(stage.written_manifests()?.as_ref(), name)?.key();
     if stage.roles()?.servers().any(|server| server.id.workload == key) {
         return Err(Failure::broken(format!("{name} runs Redis and does not end; name a job")));
     }
@@ -106,7 +106,7 @@ pub(in crate::scenario::steps) async fn prepare(
 
     let target = stage.target().await?;
     let applied = job.apply_suspended(target.as_ref()).await?;
-    stage.also_applied(&applied);
+    stage.record_also_applied(&applied);
     stage.require_program(&key, &key.name)?;
     job.stand_ins = applied.stand_ins;
 
@@ -121,7 +121,10 @@ pub(in crate::scenario::steps) async fn prepare(
             .masters()
             .find(|(master, _)| !survival_run.is_under_lasting_fault(master))
     {
-        late_policies::add(&mut job.template, &survival_run.deployment.endpoint(master)?);
+        late_policies::add_init_container(
+            &mut job.template,
+            &survival_run.deployment.endpoint(master)?,
+        );
     }
     Ok(job)
 }
@@ -204,7 +207,7 @@ impl RunnableJob {
         let image = container_spec(pod, status.name)
             .and_then(|container| container["image"].as_str())
             .unwrap_or_default();
-        let lacks_program = exit.code == NOT_FOUND || exit.reason == "StartError";
+        let lacks_program = exit.code == COMMAND_NOT_FOUND || exit.reason == "StartError";
         if lacks_program && self.stand_ins.contains(image) {
             let reason = format!(
                 "{} calls a program that the stand-in for {image} lacks: {}",
@@ -251,7 +254,7 @@ impl RunnableJob {
         // An object that the manifests lack may exist in production, so that is no violation.
         Failure::violated_at(self.place.clone(), message)
             .titled(&format!("{} does not start", self.key))
-            .held_against(obstacle.missing.then_some(missing_object))
+            .skipped_if_explained_by(obstacle.missing.then_some(missing_object))
     }
 }
 
@@ -275,7 +278,7 @@ async fn poll_run(target: &dyn Target, run: &ObjectKey) -> StepResult<Look<JobRu
     }
 
     let events = target.list("Event", Some(&run.namespace)).await?;
-    Ok(Look::NotYet(describe(&pods, &events, run)))
+    Ok(Look::NotYet(describe_pods(&pods, &events, run)))
 }
 
 /// Returns the first container that exited with an error. Sidecars do not count, because the

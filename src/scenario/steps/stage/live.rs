@@ -64,7 +64,7 @@ impl ScenarioStage {
                 format!("no node here can run {key}"),
             )
         });
-        pods.map_err(|failure| failure.held_against(no_fitting_node))
+        pods.map_err(|failure| failure.skipped_if_explained_by(no_fitting_node))
     }
 
     /// Waits until the workload has all its pods, and each is ready and passes `is_acceptable`.
@@ -95,7 +95,7 @@ async fn poll_pods(
         return Ok(Look::Ready(pods));
     }
     let events = target.list("Event", Some(&key.namespace)).await?;
-    Ok(Look::NotYet(describe(&pods, &events, key)))
+    Ok(Look::NotYet(describe_pods(&pods, &events, key)))
 }
 
 /// Returns how many pods a live workload asks for, but at least 1.
@@ -144,7 +144,7 @@ pub(crate) fn is_terminating(pod: &Value) -> bool {
 }
 
 /// Describes the state of each pod for the message of a timeout, or else why there is no pod.
-pub(in crate::scenario::steps) fn describe(
+pub(in crate::scenario::steps) fn describe_pods(
     pods: &[Value],
     events: &[Value],
     workload: &ObjectKey,
@@ -174,7 +174,7 @@ fn describe_pod(pod: &Value, events: &[Value]) -> String {
     format!(
         "{name} is {phase}{terminating_note} [{}]; {}",
         containers.join(", "),
-        last_event_of(events, pod)
+        last_event_of_pod(events, pod)
     )
 }
 
@@ -193,7 +193,7 @@ pub(in crate::scenario::steps) fn last_event(events: &[Value], key: &ObjectKey) 
 
 /// Returns the reason and message of the last event about this pod. It compares UIDs, because a
 /// StatefulSet reuses the names of its pods.
-pub(in crate::scenario::steps) fn last_event_of(events: &[Value], pod: &Value) -> String {
+pub(in crate::scenario::steps) fn last_event_of_pod(events: &[Value], pod: &Value) -> String {
     describe_last_event(events, &key_of(pod), |object| object["uid"] == pod["metadata"]["uid"])
 }
 
@@ -313,9 +313,9 @@ mod tests {
         let pod = json!({ "metadata": { "namespace": "n", "name": "redis-0", "uid": "new" } });
         let events =
             [event("old", "Scheduled"), event("new", "FailedScheduling"), event("old", "Killing")];
-        assert_eq!(last_event_of(&events, &pod), "FailedScheduling: ");
+        assert_eq!(last_event_of_pod(&events, &pod), "FailedScheduling: ");
         assert_eq!(last_event(&events, &key_of(&pod)), "Killing: ");
-        assert!(last_event_of(&events[..1], &pod).starts_with("no event about"));
+        assert!(last_event_of_pod(&events[..1], &pod).starts_with("no event about"));
     }
 
     #[test]
@@ -325,13 +325,13 @@ mod tests {
             ObjectKey { kind: "Deployment".into(), namespace: "n".into(), name: "redis".into() };
         let scaled = event("Deployment", "redis", "Normal", "ScalingReplicaSet");
         assert_eq!(
-            describe(&[], std::slice::from_ref(&scaled), &workload),
+            describe_pods(&[], std::slice::from_ref(&scaled), &workload),
             "no pod of Deployment n/redis; ScalingReplicaSet: m"
         );
         let of_another = event("ReplicaSet", "redis-replica-7c9f", "Warning", "FailedMount");
         let refused = event("ReplicaSet", "redis-7c9f", "Warning", "FailedCreate");
         assert_eq!(
-            describe(&[], &[refused, of_another, scaled], &workload),
+            describe_pods(&[], &[refused, of_another, scaled], &workload),
             "no pod of Deployment n/redis; FailedCreate: m"
         );
     }

@@ -50,7 +50,7 @@ use crate::{
         runbook::ToolScope,
         steps::{Failure, StepResult},
     },
-    survival::events::Fills,
+    survival::events::FilledResource,
     targets::{Applied, ContainerRef, RefusedObject, Target, TargetError},
 };
 use serde_json::Value;
@@ -65,23 +65,23 @@ pub(crate) struct ScenarioStage {
     /// Sentences that the report shows beside the outcome.
     pub(in crate::scenario::steps) notes: Vec<String>,
     /// The example programs that ran in place of images.
-    pub(crate) fixtures: Vec<String>,
+    pub(crate) example_programs: Vec<String>,
     /// The ways in which this run differs from production.
-    pub(crate) assumed: assumed::ScenarioAssumptions,
+    pub(crate) assumptions: assumed::ScenarioAssumptions,
     /// The pool of environments from which the scenario takes its target.
-    pub(in crate::scenario::steps) places: Arc<Environments>,
+    pub(in crate::scenario::steps) environments: Arc<Environments>,
 
     /// The target, wrapped so that its calls are recorded as evidence. `None` until its first use.
     target: Option<Arc<dyn Target>>,
     /// The same target, without the recording of its calls.
-    unrecorded: Option<Arc<dyn Target>>,
+    unrecorded_target: Option<Arc<dyn Target>>,
 
     /// The current manifests. `None` until a step loads them.
     set: Option<Arc<ManifestSet>>,
     /// Which objects of the set were generated, or changed to fit the cluster.
     stand_ins: stand_ins::SetStandIns,
     /// The set with its stand-ins, before any step changed it.
-    as_read: Option<Arc<ManifestSet>>,
+    set_as_loaded: Option<Arc<ManifestSet>>,
     /// The name of the variant of the manifests that the set is from, if the user wrote that
     /// variant.
     pub(in crate::scenario::steps) overlay: Option<String>,
@@ -96,15 +96,15 @@ pub(crate) struct ScenarioStage {
     applied: Option<Applied>,
     /// Whether the case's mutant has changed something. A mutant is a deliberate change to the
     /// manifests, which the scenario must detect.
-    pub(in crate::scenario::steps) mutated: bool,
+    pub(in crate::scenario::steps) is_mutated: bool,
     /// Whether the set holds only the objects that Redis needs, with a stand-in for each one that
     /// is in no file.
-    is_complete: bool,
+    has_only_needed_objects: bool,
     has_failed_to_start: bool,
     /// Whether the remaining checks have only the manifests, because Redis did not start.
     pub(in crate::scenario::steps) reads_only_files: bool,
     /// The objects that were left out because the API server refuses them.
-    pub(super) refused: Vec<RefusedObject>,
+    pub(super) refused_objects: Vec<RefusedObject>,
     /// A storage class that must not be created, because the scenario tests its absence.
     pub(in crate::scenario::steps) absent_class: Option<String>,
     tree_copy: Option<TreeCopy>,
@@ -127,24 +127,24 @@ impl ScenarioStage {
             case,
             evidence,
             notes: Vec::new(),
-            fixtures: Vec::new(),
-            assumed: assumed::ScenarioAssumptions::default(),
-            places: environments,
+            example_programs: Vec::new(),
+            assumptions: assumed::ScenarioAssumptions::default(),
+            environments,
             target: None,
-            unrecorded: None,
+            unrecorded_target: None,
             set: None,
             stand_ins: stand_ins::SetStandIns::default(),
-            as_read: None,
+            set_as_loaded: None,
             overlay: None,
             roles: OnceCell::new(),
             applications: None,
             stated_use: None,
             applied: None,
-            mutated: false,
-            is_complete: false,
+            is_mutated: false,
+            has_only_needed_objects: false,
             has_failed_to_start: false,
             reads_only_files: false,
-            refused: Vec::new(),
+            refused_objects: Vec::new(),
             absent_class: None,
             tree_copy: None,
         }
@@ -166,7 +166,7 @@ impl ScenarioStage {
 
     /// Returns a failure if a container ran into a limit of this machine.
     pub(in crate::scenario::steps) async fn limit_hit(&self) -> Option<Failure> {
-        self.unrecorded.as_ref()?.limit_hit().await.map(Failure::from)
+        self.unrecorded_target.as_ref()?.limit_hit().await.map(Failure::from)
     }
 
     /// Saves the target's diagnostics as evidence.
@@ -178,8 +178,8 @@ impl ScenarioStage {
 
     /// Releases the environment. That shuts the target down unless other scenarios still share it.
     pub(in crate::scenario::steps) async fn release_target(&mut self) -> StepResult {
-        self.unrecorded = None;
-        Ok(self.places.give_back(&self.case, self.target.take()).await?)
+        self.unrecorded_target = None;
+        Ok(self.environments.give_back(&self.case, self.target.take()).await?)
     }
 
     /// Returns the target without creating one. `None` if there is none yet, or if only the
@@ -190,7 +190,7 @@ impl ScenarioStage {
 
     /// Returns the timeout for waits for which neither the manifests nor the feature give one.
     pub(crate) fn default_timeout(&self) -> Duration {
-        self.places.patience()
+        self.environments.patience()
     }
 
     /// Returns the current manifests. Fails if no step has loaded any.
@@ -210,7 +210,7 @@ impl ScenarioStage {
     pub(in crate::scenario::steps) fn applications(&self) -> StepResult<Arc<ApplicationAnalysis>> {
         let applications = match &self.applications {
             Some(applications) => Arc::clone(applications),
-            None => Arc::new(ApplicationAnalysis::from_set(self.written()?.as_ref())),
+            None => Arc::new(ApplicationAnalysis::from_set(self.written_manifests()?.as_ref())),
         };
         applications.register_secrets(self.evidence.redactor());
         Ok(applications)
@@ -243,14 +243,16 @@ impl ScenarioStage {
             return Ok(Arc::clone(target));
         }
 
-        let target = self.places.take(&self.case).await?;
-        self.unrecorded = Some(Arc::clone(&target));
+        let target = self.environments.take(&self.case).await?;
+        self.unrecorded_target = Some(Arc::clone(&target));
         let target: Arc<dyn Target> =
             Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));
         self.target = Some(Arc::clone(&target));
 
-        let fills_volume =
-            self.case.injected_events().any(|event| event.traits().fills == Some(Fills::Volume));
+        let fills_volume = self
+            .case
+            .injected_events()
+            .any(|event| event.traits().fills == Some(FilledResource::Volume));
         if fills_volume {
             match target.make_volumes_resizable().await {
                 // The step that injects the event reports missing support later, once it knows
@@ -271,16 +273,16 @@ impl ScenarioStage {
         if self.applied.is_none() {
             return Ok(target);
         }
-        let Some(unrecorded) = &self.unrecorded else { return Ok(target) };
+        let Some(unrecorded) = &self.unrecorded_target else { return Ok(target) };
 
         let stand_ins = self.stand_ins.clone();
-        let written = self.written()?;
+        let written = self.written_manifests()?;
         let crashing_exporters: Vec<_> =
             self.left_out_exporters().into_iter().map(|crash| crash.exporter).collect();
         let recorded =
             Recorded::new(Arc::clone(unrecorded), self.evidence.clone(), self.case.manner());
         Ok(Arc::new(recorded.preparing(move |objects| {
-            exporters::without(stand_ins.fit(&written.objects, objects), &crashing_exporters)
+            exporters::remove_from(stand_ins.fit(&written.objects, objects), &crashing_exporters)
         })))
     }
 
@@ -288,7 +290,7 @@ impl ScenarioStage {
     pub(in crate::scenario::steps) fn scope_of_runbooks(&self) -> ToolScope {
         ToolScope {
             options: self.case.subject.options.clone(),
-            set: self.set.clone().unwrap_or_default(),
+            manifests: self.set.clone().unwrap_or_default(),
             not_started: self.not_started_by_config(),
             is_on_this_machine: false,
             variables: BTreeMap::new(),
@@ -296,8 +298,8 @@ impl ScenarioStage {
     }
 
     /// Adds the target's report on objects that were applied after the last `apply`.
-    pub(crate) fn also_applied(&mut self, others: &Applied) {
-        self.assumed.extend(others.assumed.iter().cloned());
+    pub(crate) fn record_also_applied(&mut self, others: &Applied) {
+        self.assumptions.extend(others.assumed.iter().cloned());
         if let Some(applied) = &mut self.applied {
             applied.without_program.extend_from_slice(&others.without_program);
             applied.fixtures.extend_from_slice(&others.fixtures);

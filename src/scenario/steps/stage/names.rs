@@ -13,7 +13,8 @@ use crate::{
 };
 
 /// The JSON pointer, within a pod template, to the annotation that names the default container.
-const DEFAULT_CONTAINER: &str = "/metadata/annotations/kubectl.kubernetes.io~1default-container";
+const DEFAULT_CONTAINER_POINTER: &str =
+    "/metadata/annotations/kubectl.kubernetes.io~1default-container";
 /// How many objects an error message lists at most.
 const MAX_LISTED: usize = 10;
 
@@ -25,14 +26,14 @@ pub(in crate::scenario::steps) fn workload<'s>(
 ) -> StepResult<(Workload<'s>, &'s str)> {
     let (name, container) = name.split_once(':').unwrap_or((name, ""));
     let candidates: Vec<&Object> = set.workloads().map(|workload| workload.object).collect();
-    let object = only("workload", name, &candidates)?;
+    let object = find_unique("workload", name, &candidates)?;
     let long_running = Workload::of(object).filter(Workload::lasts);
     let Some(workload) = long_running else {
         return Err(Failure::broken(format!("{} has no pods that keep running", object.key())));
     };
 
     let wanted_container = if container.is_empty() {
-        text(&object.json, &format!("{}{DEFAULT_CONTAINER}", workload.template))
+        text(&object.json, &format!("{}{DEFAULT_CONTAINER_POINTER}", workload.template))
     } else {
         container
     };
@@ -62,7 +63,7 @@ pub(in crate::scenario::steps) fn service<'s>(
 ) -> StepResult<(&'s Object, u64)> {
     let (name, wanted_port) = name.split_once(':').unwrap_or((name, ""));
     let candidates: Vec<&Object> = set.of_kind("Service").collect();
-    let service = only("Service", name, &candidates)?;
+    let service = find_unique("Service", name, &candidates)?;
 
     let mut ports = Vec::new();
     let mut matching = Vec::new();
@@ -103,7 +104,7 @@ pub(in crate::scenario::steps) fn redis<'s>(
     let mut workloads: Vec<_> =
         roles.redis.iter().filter_map(|redis| set.get(&redis.server.id.workload)).collect();
     workloads.dedup_by_key(|workload| workload.key());
-    only("Redis", name, &workloads)
+    find_unique("Redis", name, &workloads)
 }
 
 /// Returns the name of a claim template of the StatefulSet. `name` is either that of the template
@@ -129,7 +130,7 @@ pub(in crate::scenario::steps) fn claim_template<'s>(
 
 /// Returns the only candidate with this name, and fails if there is none or there are several.
 /// `kind` names the kind of object in the error message.
-pub(in crate::scenario::steps) fn only<'s>(
+pub(in crate::scenario::steps) fn find_unique<'s>(
     kind: &str,
     name: &str,
     candidates: &[&'s Object],

@@ -98,7 +98,7 @@ impl ScenarioStage {
     }
 
     /// Returns the container of the workload that would listen on this port, if it was left out.
-    pub(in crate::scenario::steps) fn left_out_at(
+    pub(in crate::scenario::steps) fn unstarted_container_at(
         &self,
         workload: &ObjectKey,
         port: u16,
@@ -144,13 +144,15 @@ impl ScenarioStage {
         }
 
         let examples = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
-        let programs: BTreeSet<_> =
-            examples.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
-        self.fixtures = programs.into_iter().collect();
+        let programs: BTreeSet<_> = examples
+            .map(|fixture| fixture.program.clone())
+            .chain(self.example_programs.clone())
+            .collect();
+        self.example_programs = programs.into_iter().collect();
 
         // From now on, the verdict depends on how the applications differ from production.
-        self.assumed.touch(VerdictTopic::Applications);
-        self.needs_real_settings(workload)
+        self.assumptions.mark_topic(VerdictTopic::Applications);
+        self.require_real_settings(workload)
     }
 }
 
@@ -187,7 +189,7 @@ fn needed_container_failure(needed: &Container<'_>, left_out: &WithoutProgram) -
     );
     Failure::unsupported(Capability::Program(image.clone()), text)
         .standing_at([place])
-        .held_against(Some(assumption))
+        .skipped_if_explained_by(Some(assumption))
 }
 
 /// Returns the failure for a container whose image has no program here. `program` is the name that

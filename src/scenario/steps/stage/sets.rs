@@ -50,20 +50,20 @@ pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
 impl ScenarioStage {
     /// Loads the variant of this name, or the system's own manifests for `.`. Applies the case's
     /// mutant, adds the stand-ins, and makes the result the current set.
-    pub(crate) async fn take_set(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
+    pub(crate) async fn load_set(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
         // If an earlier start failed and a rule has repaired the fault, the repair is applied.
         let written = self.mutate(self.case.subject.starts.repaired(set))?;
         let written = self.with_image_volumes(written).await?;
         let set = self.with_stand_ins(&written).await?;
-        self.assumed.extend(changes::stand_ins(&written, &set));
+        self.assumptions.extend(changes::for_generated_objects(&written, &set));
         if name == "." {
             self.summarise_unrelated(&written)?;
         }
         self.record_set(set)
     }
 
-    /// Like [`Self::take_set`], but without stand-ins and without a cluster, for checks of the
+    /// Like [`Self::load_set`], but without stand-ins and without a cluster, for checks of the
     /// manifests alone.
     pub(in crate::scenario::steps) async fn read_set(
         &mut self,
@@ -85,7 +85,7 @@ impl ScenarioStage {
             .await
             .map_err(|error| Failure::from(error.as_ref()))?;
         let set = self.with_stand_ins(&written).await?;
-        self.as_read = Some(Arc::clone(&set));
+        self.set_as_loaded = Some(Arc::clone(&set));
         self.replace_set(set);
         Ok(())
     }
@@ -96,7 +96,7 @@ impl ScenarioStage {
         for (place, remark) in &set.remarks {
             self.case.subject.remark(format!("{place}: {remark}"));
         }
-        self.as_read = Some(Arc::clone(&set));
+        self.set_as_loaded = Some(Arc::clone(&set));
         self.replace_set(Arc::clone(&set));
         Ok(set)
     }
@@ -110,7 +110,7 @@ impl ScenarioStage {
         if let Some(mutant) = self.case.mutant
             && let Change::Instead(other_variant) = mutant.change
         {
-            self.mutated = true;
+            self.is_mutated = true;
             name = other_variant;
         }
 
@@ -137,7 +137,7 @@ impl ScenarioStage {
 
         let subject = &self.case.subject;
         if subject.parts.variants.contains_key(name) {
-            subject.teach_secrets(self.evidence().redactor());
+            subject.register_secrets(self.evidence().redactor());
             if let Ok(own) = subject.manifests().await
                 && let Ok(set) = &rendered
                 && set.hashes() == own.hashes()
@@ -150,7 +150,7 @@ impl ScenarioStage {
         }
 
         let set = rendered.map_err(|error| Failure::from(error.as_ref()))?;
-        set.teach_secrets(self.evidence().redactor());
+        set.register_secrets(self.evidence().redactor());
         Ok(set)
     }
 
@@ -172,18 +172,20 @@ impl ScenarioStage {
         self.note(format!(
             "the tree has no overlay {name}: the variant was made from its manifests"
         ));
-        self.runs_derived(name);
-        self.assumed.extend(changes::between(&set, &derived.objects));
+        self.record_derived_variant(name);
+        self.assumptions.extend(changes::between(&set, &derived.objects));
         Ok(Arc::new(derived))
     }
 
     /// Loads only the objects that Redis needs, with stand-ins for those that are in no file, and
     /// makes them the current set.
-    pub(in crate::scenario::steps) async fn take_needed(&mut self) -> StepResult<Arc<ManifestSet>> {
+    pub(in crate::scenario::steps) async fn load_needed_objects(
+        &mut self,
+    ) -> StepResult<Arc<ManifestSet>> {
         let (mut set, remark_on_unrelated) =
             self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
         let all_manifests = own_manifests(&self.case.subject).await?;
-        all_manifests.teach_names(self.evidence().redactor());
+        all_manifests.register_names(self.evidence().redactor());
 
         // Workers are the applications that the user allows to run.
         let workers = self.case.subject.workers().await;
@@ -191,8 +193,8 @@ impl ScenarioStage {
             set = Arc::new(workers.set.clone());
         }
 
-        let set = self.mutate(self.only_started(set))?;
-        let applications = if self.mutated {
+        let set = self.mutate(self.without_excluded_workloads(set))?;
+        let applications = if self.is_mutated {
             Arc::new(ApplicationAnalysis::from_set(self.mutate(all_manifests)?.as_ref()))
         } else {
             self.case.subject.applications().await
@@ -214,15 +216,15 @@ impl ScenarioStage {
             self.case.subject.remark(remark);
         }
 
-        self.is_complete = true;
+        self.has_only_needed_objects = true;
         self.record_set(Arc::new(completed.set))
     }
 
     /// Returns all objects that the user wrote, even if the scenario runs only those that Redis
     /// needs.
     pub(in crate::scenario::steps) async fn whole_set(&mut self) -> StepResult<Arc<ManifestSet>> {
-        let written = self.written()?;
-        if !self.is_complete {
+        let written = self.written_manifests()?;
+        if !self.has_only_needed_objects {
             return Ok(written);
         }
 
@@ -268,7 +270,7 @@ impl ScenarioStage {
 
         let completed =
             complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
-        self.assumed.extend(changes::stand_ins(set, &completed.set));
+        self.assumptions.extend(changes::for_generated_objects(set, &completed.set));
         Ok(completed)
     }
 
@@ -284,7 +286,7 @@ impl ScenarioStage {
 
         let mut changed = set.as_ref().clone();
         if change(&mut changed) {
-            self.mutated = true;
+            self.is_mutated = true;
             return Ok(Arc::new(changed));
         }
         Ok(set)
@@ -297,7 +299,7 @@ impl ScenarioStage {
 
     /// Reads a file of the tree that the document names. Returns its path, and its text after the
     /// mutant's change.
-    pub(crate) async fn tree_file(&mut self, name: &str) -> StepResult<(PathBuf, String)> {
+    pub(crate) async fn read_system_file(&mut self, name: &str) -> StepResult<(PathBuf, String)> {
         let tree = match &self.tree_copy {
             Some(copy) => &copy.path,
             None => &self.case.subject.system.tree,
@@ -325,7 +327,7 @@ impl ScenarioStage {
             && changed == name
             && text.contains(from)
         {
-            self.mutated = true;
+            self.is_mutated = true;
             return text.replace(from, to);
         }
         text
@@ -345,7 +347,7 @@ impl ScenarioStage {
         let root = tree.ancestors().nth(2).unwrap_or(&tree);
         let copied = folder.path().join(tree.strip_prefix(root).unwrap_or(&tree));
         copy_folder(&tree, &copied).map_err(copy_failure)?;
-        if self.trust().is_inside(&tree) {
+        if self.trust().is_inside_repository(&tree) {
             self.trust().admit_copy(&copied);
         }
 

@@ -2,7 +2,7 @@
 //!
 //! Manifests often rely on things outside their files, such as a Secret or a node label. The run
 //! creates the missing objects, which are called *stand-ins*, and changes others to fit the
-//! cluster. [`ScenarioStage::written`] undoes both, for checks of the user's own text.
+//! cluster. [`ScenarioStage::written_manifests`] undoes both, for checks of the user's own text.
 //!
 //! An object is *unrelated* if neither Redis nor its clients need it. A *built-in* guarantee comes
 //! with the program, unlike those in a user's own features. A *remark* is a sentence that the
@@ -11,7 +11,7 @@
 use crate::{
     manifest::{
         Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete,
-        is_built_in, left_alone,
+        describe_unrelated_objects, is_built_in,
     },
     scenario::{
         case::{Case, Subject},
@@ -29,14 +29,14 @@ use std::{
 };
 
 /// The kinds of monitoring objects. Checks read them, but they need not be applied.
-const MONITORING: [&str; 4] =
+const MONITORING_KINDS: [&str; 4] =
     ["ServiceMonitor", "PodMonitor", "PrometheusRule", "GrafanaDashboard"];
 
 /// How the set of a scenario differs from its files.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SetStandIns {
     /// The stand-ins: objects that were generated because no file holds them.
-    made: BTreeSet<ObjectKey>,
+    generated: BTreeSet<ObjectKey>,
     /// The original form of each object that was changed to fit the cluster.
     originals: BTreeMap<ObjectKey, Object>,
     /// Objects that checks can read and that are not applied.
@@ -107,7 +107,7 @@ impl SetStandIns {
             objects.extend(fitted);
         }
 
-        self.made = completed.keys().cloned().collect();
+        self.generated = completed.keys().cloned().collect();
         objects.extend(completed.into_values());
         ManifestSet { objects, remarks: written.remarks.clone() }
     }
@@ -202,7 +202,7 @@ impl ScenarioStage {
         let Some(system) = self.case.built_in() else { return Ok(BTreeSet::new()) };
         let set = self.set()?;
         let roles = self.roles()?;
-        let related = (system.related)(&set, &roles);
+        let related = (system.related_workloads)(&set, &roles);
         Ok(written.unrelated(&roles, &related))
     }
 
@@ -241,9 +241,11 @@ impl ScenarioStage {
     /// Names the unrelated objects in one remark.
     pub(super) fn summarise_unrelated(&self, written: &ManifestSet) -> StepResult {
         let unrelated = self.unrelated(written)?;
-        let kinds =
-            unrelated.iter().map(|key| key.kind.as_str()).filter(|kind| !MONITORING.contains(kind));
-        if let Some(remark) = left_alone(kinds) {
+        let kinds = unrelated
+            .iter()
+            .map(|key| key.kind.as_str())
+            .filter(|kind| !MONITORING_KINDS.contains(kind));
+        if let Some(remark) = describe_unrelated_objects(kinds) {
             self.case.subject.remark(remark);
         }
         Ok(())
@@ -254,7 +256,7 @@ impl ScenarioStage {
     pub(super) fn condense_remarks(&self, remarks: &[String]) -> Vec<String> {
         let mut remarks = remarks.to_vec();
         // Only a user's own scenario applies unrelated objects, because its steps may need any.
-        if self.is_complete || self.case.is_built_in() {
+        if self.has_only_needed_objects || self.case.is_built_in() {
             return remarks;
         }
         let Some(set) = &self.set else { return remarks };
@@ -266,7 +268,7 @@ impl ScenarioStage {
         let mut summarised_kinds = Vec::new();
         for key in &unrelated {
             let is_custom_workload = set.get(key).is_some_and(Object::is_custom_workload);
-            if is_custom_workload || MONITORING.contains(&key.kind.as_str()) {
+            if is_custom_workload || MONITORING_KINDS.contains(&key.kind.as_str()) {
                 continue;
             }
             let prefix = format!("{key} at ");
@@ -275,13 +277,13 @@ impl ScenarioStage {
                 summarised_kinds.push(key.kind.as_str());
             }
         }
-        remarks.extend(left_alone(summarised_kinds.into_iter()));
+        remarks.extend(describe_unrelated_objects(summarised_kinds.into_iter()));
         remarks
     }
 
     /// Whether the object was made for this run, because no file holds it.
     pub(in crate::scenario::steps) fn is_stand_in(&self, key: &ObjectKey) -> bool {
-        self.stand_ins.made.contains(key)
+        self.stand_ins.generated.contains(key)
     }
 
     /// Whether `apply` sends this object of the set to the cluster.
@@ -290,9 +292,9 @@ impl ScenarioStage {
     }
 
     /// Returns the set without stand-ins, for checks of what the user wrote.
-    pub(crate) fn written(&self) -> StepResult<Arc<ManifestSet>> {
+    pub(crate) fn written_manifests(&self) -> StepResult<Arc<ManifestSet>> {
         let mut set = self.set()?;
-        let SetStandIns { made, originals, .. } = &self.stand_ins;
+        let SetStandIns { generated: made, originals, .. } = &self.stand_ins;
         if made.is_empty() && originals.is_empty() {
             return Ok(set);
         }

@@ -29,10 +29,10 @@ use std::{
 
 /// How long to wait for the restarts of a sidecar. The kubelet waits 10 s before the second restart
 /// of a container, and 20 s before the third.
-const BACK_OFFS: Duration = Duration::from_secs(35);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(35);
 /// A container counts as staying up once it has run this long. One that fails on its configuration
 /// exits sooner.
-const STAYS_UP: Duration = Duration::from_secs(3);
+const MIN_UPTIME: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl World {
@@ -84,13 +84,13 @@ impl World {
     }
 
     /// Whether the start failed and no Redis runs, so that later steps can only read the manifests.
-    pub(crate) fn has_only_files(&self) -> bool {
+    pub(crate) fn start_failed_without_redis(&self) -> bool {
         self.stage.has_failed_to_start && self.engine.run.is_none()
     }
 
     /// Turns on or off the mode in which steps may only read the manifests. In that mode, a step
     /// that needs a running deployment gives no verdict.
-    pub(crate) fn read_only_files(&mut self, is_on: bool) {
+    pub(crate) fn set_files_only_mode(&mut self, is_on: bool) {
         self.stage.reads_only_files = is_on;
     }
 }
@@ -146,7 +146,7 @@ impl ScenarioStage {
         }
         let subject = Arc::clone(&self.case.subject);
         let Ok(manifests) = subject.manifests().await else { return Ok(()) };
-        let written = self.written()?;
+        let written = self.written_manifests()?;
 
         // If a variant or a step has changed the manifests, that change may be the fault, and the
         // guarantee is about it. Then only the faults that the original manifests show are
@@ -213,14 +213,14 @@ impl ScenarioStage {
     }
 
     /// Returns the pods in which this Redis runs, once each sidecar that has exited either
-    /// crash-loops or stays up. Waits at most [`BACK_OFFS`].
+    /// crash-loops or stays up. Waits at most [`RESTART_TIMEOUT`].
     async fn pods_after_restarts(
         &mut self,
         redis: &ContainerId,
         sidecars: &[String],
     ) -> StepResult<Vec<Value>> {
         let target = self.target().await?;
-        let deadline = Instant::now() + BACK_OFFS;
+        let deadline = Instant::now() + RESTART_TIMEOUT;
 
         wait::poll(POLL_INTERVAL, async || {
             let mut pods = pods_of(target.as_ref(), &redis.workload).await?;
@@ -261,7 +261,7 @@ fn is_undecided_in_all(pods: &[Value], sidecar: &str) -> bool {
 /// Whether a sidecar has exited, and so far neither crash-loops nor stays up.
 fn is_undecided(sidecar: ContainerStatus<'_>) -> bool {
     let uptime = sidecar.running_since().and_then(|since| since.elapsed().ok());
-    let stays_up = uptime.is_some_and(|uptime| uptime >= STAYS_UP);
+    let stays_up = uptime.is_some_and(|uptime| uptime >= MIN_UPTIME);
     let needs_image = false;
     sidecar.last_exit.is_some() && !stays_up && sidecar.obstacle(needs_image, RESTARTS).is_none()
 }

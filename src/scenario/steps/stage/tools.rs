@@ -21,7 +21,7 @@ use crate::{
 
 /// Tools that behave the same in GNU and BusyBox, as `TOOL:LETTERS`. The letters are the options
 /// for which that holds.
-const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv \
+const PORTABLE_TOOLS: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv \
                         cut:cdf date:u dirname: expr: false: grep:ABCEFceimnoqsvwx head:cn \
                         hostname:fis id:gnu ln:fns ls:Aal md5sum: mkdir:mp mktemp:d mv:f \
                         printenv: pwd: rm:Rfrv rmdir: sed:Eeinr seq: sha1sum: sha256sum: sleep: \
@@ -29,7 +29,7 @@ const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh
                         flock:nsux readlink:f stat:Lc uname:amnrs xargs:Inr";
 /// Commands that the shell of BusyBox has, and the shell of Debian does not.
 const ONLY_IN_ASH: [&str; 3] = ["[[", "let", "source"];
-/// The tools that every Debian has from its required packages, besides those in [`PORTABLE`].
+/// The tools that every Debian has from its required packages, besides those in [`PORTABLE_TOOLS`].
 const IN_DEBIAN: &str = "[ apt apt-get bash chroot cmp comm dash dd df diff du echo egrep env \
                          fgrep find fold getconf getent getopt groups gunzip gzip install join \
                          kill mkfifo mountpoint nice nl nohup nproc numfmt od paste perl pidof \
@@ -41,11 +41,11 @@ const NOT_IN_DEBIAN: &str = "curl dig envsubst host ip jq kubectl nc netstat nsl
 /// Tools that scripts often call, and that the official images on Alpine do not have.
 const NOT_IN_ALPINE: &str = "bash curl dig envsubst jq kubectl perl python python3 sudo";
 /// Commands that install a tool, or ask whether one exists.
-const FINDS_TOOLS: [&str; 6] = ["apk", "apt", "apt-get", "command", "type", "which"];
+const INSTALL_OR_LOOKUP_COMMANDS: [&str; 6] = ["apk", "apt", "apt-get", "command", "type", "which"];
 
 /// Returns the assumption for a container that runs on a stand-in. `None` if its commands behave as
 /// they do in the image. `is_in_server_pod` says whether its pod runs a Redis or a Sentinel.
-pub(super) fn record(
+pub(super) fn stand_in_assumption(
     set: &ManifestSet,
     container: &Container<'_>,
     is_in_server_pod: bool,
@@ -135,7 +135,7 @@ fn missing_at_start(
     let tools_not_in_image = if image.is_alpine() { NOT_IN_ALPINE } else { NOT_IN_DEBIAN };
     for tool in commands.iter().map(ScriptCommand::program) {
         // From here on, the script may have installed its tools or checked for them.
-        if FINDS_TOOLS.contains(&tool) {
+        if INSTALL_OR_LOOKUP_COMMANDS.contains(&tool) {
             return None;
         }
         // Scripts go on if they cannot tune the kernel.
@@ -175,9 +175,10 @@ fn is_listed(tool: &str, list: &str) -> bool {
     list.split(' ').any(|name| name == tool)
 }
 
-/// Returns the letters of a tool's portable options. `None` if the tool is not in [`PORTABLE`].
+/// Returns the letters of a tool's portable options. `None` if the tool is not in
+/// [`PORTABLE_TOOLS`].
 fn portable_options(tool: &str) -> Option<&'static str> {
-    PORTABLE.split(' ').find_map(|row| row.strip_prefix(tool)?.strip_prefix(':'))
+    PORTABLE_TOOLS.split(' ').find_map(|row| row.strip_prefix(tool)?.strip_prefix(':'))
 }
 
 /// Whether a command, with its arguments, behaves the same in GNU and BusyBox.

@@ -34,9 +34,9 @@ pub(crate) struct RedisUnderTest {
     /// The container's name.
     pub(crate) container: String,
     /// The JSON pointer to the pod template; empty for a Pod.
-    pub(in crate::scenario::steps) template: String,
+    pub(in crate::scenario::steps) template_pointer: String,
     /// Whether it is a service of a Docker Compose file.
-    pub(in crate::scenario::steps) of_compose: bool,
+    pub(in crate::scenario::steps) is_from_compose: bool,
     /// Whether Docker would keep its data in the container itself, without a volume.
     pub(in crate::scenario::steps) data_in_container: bool,
 }
@@ -115,8 +115,8 @@ impl RedisUnderTest {
             role: role.clone(),
             workload: id.workload.clone(),
             container: id.name.clone(),
-            template: workload.template.to_owned(),
-            of_compose: object.is_of_compose(),
+            template_pointer: workload.template.to_owned(),
+            is_from_compose: object.is_of_compose(),
             data_in_container: object.has_data_in_container(),
         })
     }
@@ -191,7 +191,7 @@ impl ScenarioStage {
 
     /// Returns the timeout for Redis to become ready: the time that its manifests allow, plus the
     /// default timeout.
-    pub(in crate::scenario::steps) fn start_limit(&self) -> StepResult<Duration> {
+    pub(in crate::scenario::steps) fn start_timeout(&self) -> StepResult<Duration> {
         let object = self.redis_object()?;
         let allowed = Workload::of(&object).as_ref().map(start_time).unwrap_or_default();
         Ok(allowed + self.default_timeout())
@@ -201,7 +201,7 @@ impl ScenarioStage {
     pub(crate) fn redis_grace_period(&self) -> StepResult<Duration> {
         let object = self.redis_object()?;
         let redis = self.redis()?;
-        let pointer = format!("{}/spec/terminationGracePeriodSeconds", redis.template);
+        let pointer = format!("{}/spec/terminationGracePeriodSeconds", redis.template_pointer);
         let seconds = object.json.pointer(&pointer).and_then(Value::as_u64);
         Ok(Duration::from_secs(seconds.unwrap_or(DEFAULT_GRACE_SECONDS)))
     }

@@ -54,7 +54,7 @@ async fn every_application_reaches_redis(world: &mut World) -> StepResult {
     }
 
     // After a disruption, the report notes that this pass shows less than the step's text claims.
-    if run.has_faults() || world.fault.has_acted_before(world.step) {
+    if run.has_faults() || world.fault_timeline.has_acted_before(world.step_index) {
         let reason = "a test client connected with the settings of each application, which does \
                       not show that the application reconnects";
         caveat::add(world, "if the applications reconnect", reason);
@@ -107,7 +107,7 @@ fn clients_of_other_controllers(set: &ManifestSet, redis: &Server) -> Vec<String
     set.objects
         .iter()
         .filter(|object| object.is_custom_workload() && may_use(object, redis))
-        .map(Object::subject)
+        .map(Object::report_name)
         .collect()
 }
 

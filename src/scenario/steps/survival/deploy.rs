@@ -32,7 +32,7 @@ use crate::{
     survival::{
         Event,
         events::EventNeeds,
-        run::{SurvivalPlan, peers, unmet_need},
+        run::{SurvivalPlan, peers, why_event_cannot_happen},
     },
     targets::{Skip, Target, TargetError},
     verdicts::survival::Survival,
@@ -60,7 +60,7 @@ struct DeploymentTurn {
 /// manifests did not start for an earlier event.
 pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
     let DeploymentTurn { first_start, mut lock } = await_turn(world).await;
-    world.stage.take_needed().await?;
+    world.stage.load_needed_objects().await?;
     let Some(objects) = objects_to_apply(world).await? else { return Ok(()) };
     if world.stage.case.injected_events().any(Event::changes_manifests) {
         return world.deploy_old().await;
@@ -75,7 +75,7 @@ pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
             row.event
         ));
         let name_in_compose = world.empty_event_row(event, row.fate).compose;
-        world.engine.result = Some(Survival { event, compose: name_in_compose, ..*row });
+        world.engine.event_row = Some(Survival { event, compose: name_in_compose, ..*row });
         return Err(Failure::violated(message).standing_at(places));
     }
 
@@ -132,7 +132,7 @@ fn shares_first_start(case: &Case) -> bool {
     if case.mutant.is_some() || case.runs_applications() {
         return false;
     }
-    case.tagged_event().is_some_and(|event| !event.changes_manifests() && !event.is_on_request())
+    case.tagged_event().is_some_and(|event| !event.changes_manifests() && !event.is_opt_in())
 }
 
 /// Returns the result of the first event's deployment, for the other events to adopt.
@@ -140,9 +140,9 @@ async fn first_start_outcome(world: &World, deployed: &StepResult) -> FirstStart
     // The result may still change after this step if a difference from production can explain the
     // failure, if the API server refused an object, or if a limit of this machine was hit.
     let is_final = !assumed::can_explain_failed_start(&world.stage)
-        && world.stage.refused.is_empty()
+        && world.stage.refused_objects.is_empty()
         && world.stage.limit_hit().await.is_none();
-    match (deployed, &world.engine.result) {
+    match (deployed, &world.engine.event_row) {
         (Err(failure), Some(row)) if failure.is_violation() && is_final => FirstStart::Failed(
             Box::new(row.clone()),
             failure.to_string(),
@@ -188,13 +188,15 @@ pub(super) async fn objects_to_apply(world: &mut World) -> StepResult<Option<Vec
     }
 
     let event = world.stage.case.tagged_event();
-    world.engine.impossible = event.and_then(|event| unmet_need(&roles, &redis.role, event));
+    world.engine.impossible_event_reason =
+        event.and_then(|event| why_event_cannot_happen(&roles, &redis.role, event));
     let applications = world.stage.applications()?;
     let needs_restore = event.is_some_and(|event| event.spec().needs == EventNeeds::Restore);
     if needs_restore && !applications.restores(&redis.role) {
-        world.engine.impossible = Some("no init container or Job restores a backup".into());
+        world.engine.impossible_event_reason =
+            Some("no init container or Job restores a backup".into());
     }
-    if world.engine.impossible.is_some() {
+    if world.engine.impossible_event_reason.is_some() {
         return Ok(None);
     }
 
@@ -314,7 +316,7 @@ pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> StepResul
     }
 
     world.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
-    world.engine.objects = objects;
+    world.engine.applied_objects = objects;
     let started = world.run().await.map(drop);
 
     // Outside of an event's scenario, any later step may measure time. So the waits must have their
@@ -331,7 +333,7 @@ pub(in crate::scenario::steps) fn plan(world: &World) -> StepResult<SurvivalPlan
     Ok(SurvivalPlan {
         usage: Arc::new(world.stage.usage(world.stage.applications()?.as_ref(), &redis)),
         set: world.stage.set()?,
-        objects: world.engine.objects.clone(),
+        objects: world.engine.applied_objects.clone(),
         roles: world.stage.roles()?,
         redis,
         // The stage has applied nothing if the commands of a runbook applied the objects.
@@ -341,8 +343,8 @@ pub(in crate::scenario::steps) fn plan(world: &World) -> StepResult<SurvivalPlan
         path: world.stage.case.subject.system.manifests.clone(),
         start_timeout: world.stage.default_timeout(),
         is_applied_at_once: world.stage.case.subject.is_applied_at_once(),
-        represented: world.stage.case.represented_redis(),
-        interventions: world.stage.places.interventions(&world.stage.case),
+        sharing_result: world.stage.case.represented_redis(),
+        interventions: world.stage.environments.interventions(&world.stage.case),
     })
 }
 

@@ -13,7 +13,7 @@ use crate::{
     scenario::steps::{Circumstance, Failure, StepResult, World, blame, survival::judge},
     survival::{
         Severity,
-        check::{STALLED, check},
+        check::{MACHINE_STALLED, check},
         observation::{EventObservation, InjectedFault, ReadBack, SettledState, WriteOutcome},
         result::{Symptom, SymptomKind},
         run::{SurvivalPlan, SurvivalRun},
@@ -24,7 +24,7 @@ use crate::{
 
 /// Makes the failure of a wait inconclusive if this machine stalled during the run.
 pub(in crate::scenario::steps) fn unless_stalled(run: &SurvivalRun, failure: Failure) -> Failure {
-    failure.stalled_if(run.stall().map(|stall| format!("{STALLED} ({stall})")))
+    failure.inconclusive_if_stalled(run.stall().map(|stall| format!("{MACHINE_STALLED} ({stall})")))
 }
 
 /// Whether a single Redis lost writes from before the fault, in a scenario that has only clients
@@ -74,7 +74,7 @@ impl World {
         // Add what the rules predict for each Redis that is not tested itself, because it is
         // configured like this one.
         for redis in &plan.roles.redis {
-            if plan.represented.contains(&redis.server.id) {
+            if plan.sharing_result.contains(&redis.server.id) {
                 let facts = ManifestFacts::new(&index, &plan.roles, redis, &plan.usage);
                 diagnosis.add_predictions(&facts, observation);
             }
@@ -156,7 +156,7 @@ pub(in crate::scenario::steps) async fn lost_writes_failure(
 pub(in crate::scenario::steps) async fn causes_of_lost_keys(
     world: &World,
 ) -> StepResult<Vec<Finding>> {
-    let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
+    let allows_loss = world.premises.allows_loss || world.premises.data_was_deleted;
     let Some(run) = &world.engine.run else { return Ok(Vec::new()) };
     if !run.has_faults() || allows_loss {
         return Ok(Vec::new());
@@ -235,7 +235,7 @@ fn current_symptoms(run: &SurvivalRun) -> Vec<Symptom> {
 }
 
 /// Adds a title and findings to the failure for replicas that do not catch up.
-pub(in crate::scenario::steps) async fn not_in_sync(
+pub(in crate::scenario::steps) async fn explain_lagging_replica(
     world: &mut World,
     run: &SurvivalRun,
     failure: Failure,
@@ -246,7 +246,7 @@ pub(in crate::scenario::steps) async fn not_in_sync(
 }
 
 /// Adds findings to the failure for a master that no replica replaced.
-pub(in crate::scenario::steps) async fn not_promoted(
+pub(in crate::scenario::steps) async fn explain_missing_promotion(
     world: &mut World,
     run: &SurvivalRun,
     failure: Failure,
@@ -264,7 +264,7 @@ pub(in crate::scenario::steps) async fn not_promoted(
 }
 
 /// Adds findings to the failure for Sentinels that report a wrong number of members.
-pub(in crate::scenario::steps) async fn miscounted(
+pub(in crate::scenario::steps) async fn explain_wrong_member_count(
     world: &mut World,
     run: &SurvivalRun,
     failure: Failure,

@@ -14,7 +14,7 @@ use crate::{
     plan::spec::Property,
     rules,
     scenario::{
-        case::{Case, DEPLOYS},
+        case::{Case, DEPLOYS_TAG},
         steps::{World, stage::assumed},
     },
     survival::{
@@ -48,10 +48,10 @@ pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Survival
     let case = &world.stage.case;
 
     let stand_in_assumptions = settings_of_later_versions(world, run);
-    let has_acted = world.fault.has_acted_before(world.step);
+    let has_acted = world.fault_timeline.has_acted_before(world.step_index);
     let mut assumptions = start_assumptions(case, &observation, has_acted);
     assumptions.extend(stand_in_assumptions);
-    world.stage.assumed.extend(assumptions);
+    world.stage.assumptions.extend(assumptions);
 
     // The scenario of an event reports the errors of the start among its own findings. A mutant is
     // a deliberately broken copy of the manifests, so its errors are not those of the system.
@@ -106,7 +106,7 @@ fn settings_of_later_versions(world: &World, run: &SurvivalRun) -> Vec<Assumptio
         let image_pointer = format!("{}/image", id.pointer);
         let image = workload.and_then(|object| object.str_at(&image_pointer)).unwrap_or_default();
         if assumed::is_stand_in(&world.stage, &run.plan.applied, image) {
-            assumptions.extend(assumed::too_new_setting_records(image, &server.role));
+            assumptions.extend(assumed::too_new_setting_assumptions(image, &server.role));
         }
     }
     assumptions
@@ -125,7 +125,7 @@ fn start_assumptions(
     // If the scenario tests the very work that the run did, the assumption `Decides`: neither a
     // pass nor a failure counts. Otherwise it `Helps`: a pass counts, and the report names the
     // assumption.
-    let tests_deploying = case.is_tagged(DEPLOYS);
+    let tests_deploying = case.is_tagged(DEPLOYS_TAG);
     let mut assumptions = Vec::new();
 
     for early_start in &observation.early_starts {

@@ -25,7 +25,7 @@ use crate::{
         deployment::obstacle,
         observation::{CrashRecord, EventObservation},
         result::EventVerdict,
-        run::{SurvivalPlan, SurvivalRun, unmet_need},
+        run::{SurvivalPlan, SurvivalRun, why_event_cannot_happen},
     },
     targets::RefusedObject,
     verdicts::{
@@ -43,7 +43,7 @@ impl World {
     pub(crate) fn event_row(&mut self, result: &ScenarioResult) -> Option<Survival> {
         let mut row = take_or_build_row(self, result)?;
         if matches!(result.outcome, Outcome::Skipped { .. } | Outcome::Unsupported { .. }) {
-            add_findings_of_tags(self, &mut row.details.findings);
+            add_image_tag_findings(self, &mut row.details.findings);
         }
         if self.stage.case.runs_applications() {
             workers::mark_as_workers_only(self, &mut row, &result.outcome);
@@ -53,7 +53,7 @@ impl World {
             if finding.severity == Severity::Error {
                 let remarks = self.stage.case.subject.remarks();
                 let is_unexplained = rules::is_unexplained(finding);
-                blame_refused_object(finding, &self.stage.refused, is_unexplained);
+                blame_refused_object(finding, &self.stage.refused_objects, is_unexplained);
                 add_duplicates_as_evidence(finding, &remarks, is_unexplained);
             }
         }
@@ -69,8 +69,11 @@ impl World {
             .map(|applications| applications.names.clone())
             .unwrap_or_default();
         let case = &self.stage.case;
-        let failover_under =
-            case.subject.sets.get().and_then(|sets| sets.failover_under(case.redis?));
+        let failover_under = case
+            .subject
+            .representatives
+            .get()
+            .and_then(|sets| sets.failover_representative(case.redis?));
 
         let mut row = Survival {
             redis: String::new(),
@@ -95,7 +98,7 @@ impl World {
         // If the manifests have no Redis, these fields stay empty. The row's `reason` will then say
         // what the manifests hold instead.
         if let Ok(redis) = self.stage.redis() {
-            if redis.of_compose {
+            if redis.is_from_compose {
                 row.details.of_compose = true;
                 row.compose = self.compose_commands(event, &redis);
             }
@@ -110,7 +113,7 @@ impl World {
     /// any. If the Redis is one of several servers, the commands name its service, because they
     /// would otherwise hit all servers.
     fn compose_commands(&self, event: Event, redis: &RedisUnderTest) -> Option<String> {
-        let commands = match event.traits().compose_without_volume {
+        let commands = match event.traits().compose_name_without_volume {
             Some(commands) if redis.data_in_container => commands,
             _ => event.in_compose()?,
         };
@@ -135,7 +138,7 @@ impl World {
     /// under which the event that deletes all their pods can happen.
     fn is_in_server_set(&self, redis: &RedisUnderTest) -> bool {
         let Ok(roles) = self.stage.roles() else { return false };
-        unmet_need(&roles, &redis.role, Event::AllPodsDeleted).is_none()
+        why_event_cannot_happen(&roles, &redis.role, Event::AllPodsDeleted).is_none()
     }
 
     /// Returns the file that defines this Redis, if the deployment was joined from several paths
@@ -144,7 +147,7 @@ impl World {
         let subject = &self.stage.case.subject;
         let file = &redis.role.server.id.place.file;
         let is_in_other_path = subject.parts.is_joined
-            && !redis.of_compose
+            && !redis.is_from_compose
             && !file.starts_with(&subject.system.manifests);
         is_in_other_path.then(|| file.display().to_string())
     }
@@ -162,8 +165,10 @@ pub(in crate::scenario::steps) async fn explain_crashes(
     for member in run.view().members {
         let pod = run.deployment.pod(&member);
         let server = run.deployment.server(&member)?;
-        let blocked_sidecar =
-            member.blocked_sidecar.iter().filter(|name| !server.left_out.contains(name));
+        let blocked_sidecar = member
+            .blocked_sidecar
+            .iter()
+            .filter(|name| !server.containers_without_image.contains(name));
         let mut containers = std::iter::once(&member.container).chain(blocked_sidecar);
         let Some(obstacle) = containers.find_map(|name| obstacle(&pod.json, name)) else {
             continue;
@@ -195,7 +200,7 @@ pub(in crate::scenario::steps) async fn explain_crashes(
 
 /// Ends the faults that still last, waits for recovery, and reads the writes back. Returns the
 /// complete observation, and the verdict that [`check`] gives it.
-async fn finish(
+async fn finish_observation(
     world: &mut World,
     run: &SurvivalRun,
 ) -> StepResult<(EventObservation, EventVerdict)> {
@@ -207,7 +212,7 @@ async fn finish(
         Box::pin(run.try_connections()).await?;
     }
     world.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
-    world.engine.compared = Some(comparison);
+    world.engine.last_comparison = Some(comparison);
 
     if run.observation.borrow().after.is_some() {
         explain_crashes(world, run).await?;
@@ -246,19 +251,19 @@ pub(in crate::scenario::steps) async fn observed_findings(
     world: &mut World,
 ) -> StepResult<Vec<Finding>> {
     let run = world.run().await?;
-    let (observation, event_verdict) = finish(world, &run).await?;
+    let (observation, event_verdict) = finish_observation(world, &run).await?;
     Ok(world.diagnose(&run.plan, &observation, &event_verdict.symptoms).await.findings)
 }
 
 /// Completes the observation and judges it. Fails with the worst findings.
 pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &SurvivalRun) -> StepResult {
-    let (observation, event_verdict) = finish(world, run).await?;
+    let (observation, event_verdict) = finish_observation(world, run).await?;
     let mut diagnosis = world.diagnose(&run.plan, &observation, &event_verdict.symptoms).await;
 
     // Report each Service that the API server refused. The test client can do without a Service,
     // but an application cannot.
-    for refusal in &world.stage.refused {
-        diagnosis.findings.extend(rules::refused_service(
+    for refusal in &world.stage.refused_objects {
+        diagnosis.findings.extend(rules::refused_service_finding(
             &ObjectIndex::new(&run.plan.set),
             &run.plan.redis.server.id.workload,
             &refusal.key,
@@ -269,7 +274,7 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &SurvivalR
     // A scenario in the table of events shows its measurements and findings in its row.
     if let Some(event) = world.stage.case.tagged_event() {
         let row = measured_row(world, &run.plan, event, &observation, event_verdict, diagnosis);
-        world.engine.result = Some(row);
+        world.engine.event_row = Some(row);
         return step_result;
     }
 
@@ -396,7 +401,7 @@ pub(crate) async fn discard_if_limited(world: &mut World, outcome: &Outcome) -> 
 
 /// Discards the measurements of the scenario's event.
 pub(crate) fn discard_event(world: &mut World) {
-    world.engine.result = None;
+    world.engine.event_row = None;
 }
 
 /// Returns an inconclusive failure if the limit on open files may have caused this outcome.
@@ -404,18 +409,20 @@ fn open_files_failure(outcome: &Outcome) -> Option<Failure> {
     let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = outcome else {
         return None;
     };
-    open_files::as_cause(message).map(|doubt| Failure::broken(format!("{doubt}. Seen: {message}")))
+    open_files::hint_for_failure(message)
+        .map(|doubt| Failure::broken(format!("{doubt}. Seen: {message}")))
 }
 
 /// Adds the findings that follow from the image tags alone, for a scenario whose images did not
 /// run.
-fn add_findings_of_tags(world: &World, findings: &mut Vec<Finding>) {
+fn add_image_tag_findings(world: &World, findings: &mut Vec<Finding>) {
     // Manifests without a Redis have no plan.
     let Ok(plan) = deploy::plan(world) else { return };
     let index = ObjectIndex::new(&plan.set);
     let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
 
-    let mut from_tags = rules::findings_from_image_tags(&facts, world.engine.upgraded.as_ref());
+    let mut from_tags =
+        rules::findings_from_image_tags(&facts, world.engine.redis_before_upgrade.as_ref());
     from_tags.retain(|new| findings.iter().all(|known| known.id != new.id));
     findings.extend(from_tags);
 }
@@ -424,7 +431,7 @@ fn add_findings_of_tags(world: &World, findings: &mut Vec<Finding>) {
 fn take_or_build_row(world: &mut World, result: &ScenarioResult) -> Option<Survival> {
     let event = world.stage.case.tagged_event()?;
     let mut row = world.empty_event_row(event, Fate::NotTried);
-    if let Some(judged_row) = world.engine.result.take() {
+    if let Some(judged_row) = world.engine.event_row.take() {
         return Some(judged_row);
     }
 
@@ -443,7 +450,7 @@ fn take_or_build_row(world: &mut World, result: &ScenarioResult) -> Option<Survi
             row.reason = Some(reason.clone());
         }
         Outcome::Passed => {
-            let impossible_reason = world.engine.impossible.take();
+            let impossible_reason = world.engine.impossible_event_reason.take();
             row.reason = Some(impossible_reason.unwrap_or_else(|| "nothing happened".into()));
         }
     }
@@ -453,7 +460,9 @@ fn take_or_build_row(world: &mut World, result: &ScenarioResult) -> Option<Survi
 /// Makes an error point at an object that the API server refused, if the error names that object or
 /// has no known cause. The old text of the error becomes evidence.
 fn blame_refused_object(error: &mut Finding, refused: &[RefusedObject], is_unexplained: bool) {
-    let culprit = refused.iter().find(|refusal| is_unexplained || misses_object(error, refusal));
+    let culprit = refused
+        .iter()
+        .find(|refusal| is_unexplained || names_object_but_points_elsewhere(error, refusal));
     let Some(RefusedObject { key, place, reason }) = culprit else { return };
 
     let new_text = format!("The API server refuses {key}: {reason}");
@@ -464,7 +473,7 @@ fn blame_refused_object(error: &mut Finding, refused: &[RefusedObject], is_unexp
 }
 
 /// Whether the error names the refused object, but points at another location.
-fn misses_object(error: &Finding, refusal: &RefusedObject) -> bool {
+fn names_object_but_points_elsewhere(error: &Finding, refusal: &RefusedObject) -> bool {
     let mention = format!("{} \"{}\"", refusal.key.kind.to_lowercase(), refusal.key.name);
     error.text.to_lowercase().contains(&mention) && error.place.as_ref() != Some(&refusal.place)
 }
@@ -497,16 +506,18 @@ pub(super) fn skip_if_tool_is_missing(
 
         for container in workload.containers() {
             let image = container.json["image"].as_str().unwrap_or_default();
-            let Some(stand_in) = ImageStandIn::applied(&plan.applied, image) else { continue };
+            let Some(stand_in) = ImageStandIn::for_applied_image(&plan.applied, image) else {
+                continue;
+            };
 
             let logs = observation.logs.iter().filter(|log| {
                 log.container == container.name() && log.pod.starts_with(&server.id.workload.name)
             });
             let lines = logs.flat_map(|log| &log.lines).map(String::as_str);
-            if let Some(missing_tool) = stand_in.lacks_program(lines) {
+            if let Some(missing_tool) = stand_in.find_missing_program(lines) {
                 let place = container.workload.object.place_of(&container.pointer);
                 return Err(Failure::skipped(missing_tool.message_at(&place))
-                    .held_against(Some(missing_tool.record)));
+                    .skipped_if_explained_by(Some(missing_tool.assumption)));
             }
         }
     }

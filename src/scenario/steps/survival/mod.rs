@@ -41,11 +41,11 @@ pub(super) struct SurvivalState {
     /// The run of the Redis under test; `None` until a step needs it.
     pub(super) run: Option<Rc<SurvivalRun>>,
     /// The runs of other Redis workloads that a request has named. No fault hits them.
-    pub(super) others: Vec<Rc<SurvivalRun>>,
+    pub(super) other_runs: Vec<Rc<SurvivalRun>>,
     /// Whether the last fault was a whole event, from which the deployment must recover.
     pub(super) is_after_event: bool,
     /// The last comparison of the recorded writes with the data in Redis.
-    pub(super) compared: Option<Comparison>,
+    pub(super) last_comparison: Option<Comparison>,
     /// All writes of the clients. Filled in when the scenario ends.
     pub(super) ledger: Ledger,
     /// The roles of the servers over time. Filled in when the scenario ends.
@@ -53,13 +53,13 @@ pub(super) struct SurvivalState {
     /// The periods in which clients could not write. Filled in when the scenario ends.
     pub(super) outages: Vec<Outage>,
     /// The objects that were applied last.
-    objects: Vec<Object>,
+    applied_objects: Vec<Object>,
     /// Why the scenario's event cannot happen, if that is clear without deploying.
-    pub(super) impossible: Option<String>,
+    pub(super) impossible_event_reason: Option<String>,
     /// The Redis of the old manifests that an upgrade replaces.
-    upgraded: Option<roles::Redis>,
+    redis_before_upgrade: Option<roles::Redis>,
     /// The scenario's row in the table of events, once the event is judged.
-    result: Option<Survival>,
+    event_row: Option<Survival>,
 }
 
 impl SurvivalState {
@@ -69,7 +69,7 @@ impl SurvivalState {
         let run = self.run.take()?;
 
         let clients_stopped = run.stop_clients().await;
-        let observer_stopped = run.stop_observing().await;
+        let observer_stopped = run.stop_recording_roles().await;
         match clients_stopped.and(observer_stopped) {
             Ok(observed) => self.observed = observed,
             Err(error) => {
@@ -108,7 +108,7 @@ pub(super) async fn inject_event(world: &mut World, event: Event) -> StepResult 
     let faults = match injectors::split_faults(event) {
         // The table of events has another scenario for the last fault.
         Some([first_faults, _last_fault]) if is_in_event_table => first_faults,
-        _ => injectors::all_faults(event),
+        _ => injectors::injector_for(event),
     };
     inject_faults(world, event, faults).await
 }
@@ -164,7 +164,7 @@ declare!(it_happens: InjectsFault, InjectsEvent);
 #[when(expr = "{string} happens to it")]
 async fn it_happens(world: &mut World, event: String) -> StepResult {
     let event: Event = event.parse().map_err(Failure::broken)?;
-    if world.engine.impossible.is_some() {
+    if world.engine.impossible_event_reason.is_some() {
         return Ok(());
     }
     inject_event(world, event).await
@@ -176,13 +176,13 @@ declare!(its_last_fault_happens: InjectsFault, InjectsEndOfEvent);
 #[when(expr = "the last fault of {string} happens to it")]
 async fn its_last_fault_happens(world: &mut World, event: String) -> StepResult {
     let event: Event = event.parse().map_err(Failure::broken)?;
-    if world.engine.impossible.is_some() {
+    if world.engine.impossible_event_reason.is_some() {
         return Ok(());
     }
 
     let last_fault = match injectors::split_faults(event) {
         Some([_first_faults, last_fault]) => last_fault,
-        None => injectors::all_faults(event),
+        None => injectors::injector_for(event),
     };
     inject_faults(world, event, last_fault).await
 }
@@ -191,7 +191,7 @@ async fn its_last_fault_happens(world: &mut World, event: String) -> StepResult 
 /// After an event, Redis must also recover.
 #[then("what was acknowledged is kept as far as the manifests promise")]
 async fn kept_as_far_as_promised(world: &mut World) -> StepResult {
-    if world.engine.impossible.is_some() {
+    if world.engine.impossible_event_reason.is_some() {
         return Ok(());
     }
 

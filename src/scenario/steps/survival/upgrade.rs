@@ -19,7 +19,7 @@ use crate::{
         stage::{admission::admit_clients, assumed},
         survival::deploy,
     },
-    survival::{OLD_DO_NOT_RUN, run::SurvivalRun},
+    survival::{OLD_MANIFESTS_DO_NOT_RUN, run::SurvivalRun},
     targets::{Capability, apply_accepted},
 };
 use std::{rc::Rc, sync::Arc};
@@ -47,10 +47,10 @@ impl World {
         share_known_values(self, &mut old, &mut new);
 
         // Switch the stage to the old version, and deploy it.
-        old.teach_secrets(self.stage.evidence().redactor());
+        old.register_secrets(self.stage.evidence().redactor());
         self.stage.replace_set(Arc::new(old));
         self.stage.case.redis = Some(old_index);
-        self.engine.upgraded = self.stage.roles()?.redis.get(old_index).cloned();
+        self.engine.redis_before_upgrade = self.stage.roles()?.redis.get(old_index).cloned();
         let deploy_result = match deploy::objects_to_apply(self).await {
             Ok(objects) => deploy::deploy(self, objects.unwrap_or_default()).await,
             Err(failure) => Err(failure),
@@ -60,7 +60,7 @@ impl World {
         self.stage.replace_set(Arc::new(new));
         self.stage.applications = Some(applications);
         self.stage.case.redis = selected_redis;
-        self.engine.result = None;
+        self.engine.event_row = None;
 
         deploy_result.map_err(skip_if_violation)
     }
@@ -84,7 +84,7 @@ async fn load_old_manifests(world: &World) -> StepResult<Arc<ManifestSet>> {
     };
 
     rendered.map_err(|error| {
-        Failure::skipped(format!("{OLD_DO_NOT_RUN}: {error}"))
+        Failure::skipped(format!("{OLD_MANIFESTS_DO_NOT_RUN}: {error}"))
             .due_to(Some(Circumstance::OldManifestsDoNotRun))
     })
 }
@@ -103,7 +103,7 @@ async fn load_new_manifests(
     let old_as_written = subject.all_old_manifests().await.transpose();
     let old_as_written = old_as_written.map_err(|error| Failure::from(error.as_ref()))?;
     let old = old_as_written.as_ref().unwrap_or(&first_installation);
-    old.teach_secrets(world.stage.evidence().redactor());
+    old.register_secrets(world.stage.evidence().redactor());
 
     let upgraded = subject
         .upgraded_over(old)
@@ -119,7 +119,7 @@ async fn load_new_manifests(
 
     let redis_objects = new.relevant(&Roles::of(&new)).set;
     let needed = world.stage.completed(&redis_objects).await?.set;
-    needed.teach_secrets(world.stage.evidence().redactor());
+    needed.register_secrets(world.stage.evidence().redactor());
     Ok((Arc::new(needed), Arc::new(ApplicationAnalysis::for_upgrade(old, &new))))
 }
 
@@ -163,14 +163,16 @@ fn skip_if_violation(failure: Failure) -> Failure {
     if !failure.is_violation() {
         return failure;
     }
-    failure.unless(Some(OLD_DO_NOT_RUN.into())).due_to(Some(Circumstance::OldManifestsDoNotRun))
+    failure
+        .unless(Some(OLD_MANIFESTS_DO_NOT_RUN.into()))
+        .due_to(Some(Circumstance::OldManifestsDoNotRun))
 }
 
 /// Returns why a deployment tool would delete the volume claim of the upgraded Redis; `None` if the
 /// claim stays or nothing is upgraded.
 pub(super) async fn claim_deletion(world: &World) -> StepResult<Option<String>> {
     let subject = &world.stage.case.subject;
-    let Some(redis) = &world.engine.upgraded else { return Ok(None) };
+    let Some(redis) = &world.engine.redis_before_upgrade else { return Ok(None) };
     let Some(old) = subject.all_old_manifests().await else { return Ok(None) };
 
     let old = old.map_err(|error| Failure::from(error.as_ref()))?;
@@ -186,12 +188,12 @@ pub(super) async fn prepare_upgrade(world: &mut World, run: &SurvivalRun) -> Ste
 
     let objects = deploy::objects_to_apply(world).await?.unwrap_or_default();
     let namespaces = world.stage.missing_namespaces(&objects).await?;
-    world.engine.objects = [namespaces, objects].concat();
+    world.engine.applied_objects = [namespaces, objects].concat();
 
     // The test clients must be admitted through each network policy, so new ones are applied first.
     let policies_and_namespaces = world
         .engine
-        .objects
+        .applied_objects
         .iter()
         .filter(|object| ["Namespace", "NetworkPolicy"].contains(&object.kind()))
         .cloned()
@@ -201,7 +203,7 @@ pub(super) async fn prepare_upgrade(world: &mut World, run: &SurvivalRun) -> Ste
     admit_clients(target.as_ref(), &run.plan.redis.server.id.workload.namespace).await?;
 
     // The event `upgrade` applies this plan.
-    run.next.replace(Some(deploy::plan(world)?));
+    run.next_plan.replace(Some(deploy::plan(world)?));
     Ok(())
 }
 

@@ -58,7 +58,7 @@ pub(super) async fn point_at_values(
                 cause.place = Some(place.clone());
             }
         }
-        finding.move_to(Some(place));
+        finding.move_to_values_line(Some(place));
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding
     }
 
     let run = world.run().await?;
-    let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
+    let allows_loss = world.premises.allows_loss || world.premises.data_was_deleted;
     let reads_writes_back = !allows_loss;
     Box::pin(run.conclude(reads_writes_back)).await?;
     judge::explain_crashes(world, &run).await?;
@@ -58,7 +58,7 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding
     let has_writes_to_keep = !allows_loss && observation.shards.iter().any(has_writes);
     let race = if has_writes_to_keep { race } else { None };
     if let Some(id) = race {
-        world.stage.assumed.add(Assumption::not_asked(
+        world.stage.assumptions.add(Assumption::left_out(
             format!("the other order of the race {id}"),
             "can lose writes",
         ));
@@ -68,7 +68,7 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding
     });
 
     // A variant is a changed copy of the manifests, which overrides settings on purpose.
-    let scenario_hashes = world.stage.written()?.hashes();
+    let scenario_hashes = world.stage.written_manifests()?.hashes();
     let original = world.stage.case.subject.manifests().await;
     let is_variant = original.is_ok_and(|original| original.hashes() != scenario_hashes);
     if is_variant {
@@ -119,18 +119,19 @@ pub(crate) async fn check_writes(
     };
     let is_event = world.stage.case.tagged_event().is_some();
 
-    let mut remaining = RemainingChecks::from_steps(&world.stage.case.scenario.steps, world.step);
+    let mut remaining =
+        RemainingChecks::from_steps(&world.stage.case.scenario.steps, world.step_index);
     if is_event {
         // The check of an event allows every loss that the settings allow.
-        remaining.has_unknown = false;
+        remaining.has_unknown_check = false;
     } else if world.has_inserted_steps() {
         // The user's own code may have more checks than it has run.
-        remaining.has_unknown = true;
+        remaining.has_unknown_check = true;
     }
-    remaining.follows_allowed_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
+    remaining.follows_allowed_loss = world.premises.allows_loss || world.premises.data_was_deleted;
     remaining.tighten(max_loss(&run.plan.redis.server.id.workload.to_string()));
 
-    let may_forbid_loss = remaining.bound.is_some() || remaining.has_unknown;
+    let may_forbid_loss = remaining.bound.is_some() || remaining.has_unknown_check;
     if remaining.follows_allowed_loss && !may_forbid_loss {
         return WritesOutcome::Kept;
     }
@@ -165,7 +166,7 @@ struct RemainingChecks {
     /// The strictest bound on the time span of lost writes; `None` if no check sets one.
     bound: Option<Duration>,
     /// One of the checks sets no bound, but might still fail on a loss.
-    has_unknown: bool,
+    has_unknown_check: bool,
     /// A step that ran has caused or allowed a loss, which looks the same as a later loss.
     follows_allowed_loss: bool,
     /// A step that ran may have written data that only these checks can read back.
@@ -202,7 +203,7 @@ impl RemainingChecks {
             let ignores_loss =
                 Property::IgnoresData.applies_to(step) || Property::OnlyReads.applies_to(step);
             if bound.is_none() && !ignores_loss {
-                remaining.has_unknown = true;
+                remaining.has_unknown_check = true;
             }
         }
         remaining
@@ -238,7 +239,7 @@ fn bound_on_loss(step: &gherkin::Step) -> Option<Duration> {
 /// Describes the loss if it exceeds the bound. This reads the writes themselves, because a loss
 /// that no setting prevents has no symptom.
 fn loss_beyond(observation: &EventObservation, bound: Duration) -> Option<String> {
-    let (lost_before_faults, lost_ms) = observation.loss();
+    let (lost_before_faults, lost_ms) = observation.lost_count_and_period_ms();
     if lost_before_faults > 0 {
         Some(format!("{lost_before_faults} acknowledged writes are lost"))
     } else if Duration::from_millis(lost_ms) > bound {
@@ -265,13 +266,13 @@ fn judge_writes(mut observation: EventObservation, remaining: &RemainingChecks) 
         return WritesOutcome::Lost(loss);
     }
 
-    if remaining.has_unknown && loss_beyond(&observation, Duration::ZERO).is_some() {
+    if remaining.has_unknown_check && loss_beyond(&observation, Duration::ZERO).is_some() {
         return WritesOutcome::Unknown(Doubt::UnjudgedLoss);
     }
 
     let has_unread_shard =
         observation.shards.iter().any(|shard| has_writes(shard) && shard.read_back.is_none());
-    let has_unread_own_writes = remaining.has_unknown && remaining.follows_own_writes;
+    let has_unread_own_writes = remaining.has_unknown_check && remaining.follows_own_writes;
     if has_unread_shard || has_unread_own_writes {
         return WritesOutcome::Unknown(Doubt::UnreadAttempt);
     }

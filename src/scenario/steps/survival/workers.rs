@@ -55,11 +55,11 @@ async fn start_applications(
     }
 
     let already_applied: BTreeSet<ObjectKey> =
-        world.engine.objects.iter().map(Object::key).collect();
+        world.engine.applied_objects.iter().map(Object::key).collect();
     apply_supporting_objects(world, &set, &already_applied).await?;
 
     let needed_workloads: BTreeSet<&ObjectKey> =
-        workers.iter().flat_map(|worker| &worker.needs).collect();
+        workers.iter().flat_map(|worker| &worker.needed_workloads).collect();
     let mut listeners = Vec::new();
     for workload in
         set.workloads().filter(|workload| needed_workloads.contains(&workload.object.key()))
@@ -118,11 +118,14 @@ async fn apply_application(world: &mut World, mut object: Object) -> StepResult<
     let target = world.stage.target().await?;
     let reason = match apply_accepted(target.as_ref(), vec![object.clone()]).await {
         Ok((applied, refusals)) => {
-            world.stage.remark_on(&applied, &[]);
-            world.stage.also_applied(&applied);
-            let assumptions =
-                assumed::records_for_applied(&world.stage, &applied, std::slice::from_ref(&object));
-            world.stage.assumed.extend(assumptions);
+            world.stage.remark_on_what_does_not_run(&applied, &[]);
+            world.stage.record_also_applied(&applied);
+            let assumptions = assumed::assumptions_for_applied(
+                &world.stage,
+                &applied,
+                std::slice::from_ref(&object),
+            );
+            world.stage.assumptions.extend(assumptions);
             refusals.first().map(|refusal| format!("the API server refuses it: {}", refusal.reason))
         }
         Err(TargetError::Unsupported(unsupported)) => Some(unsupported.to_string()),
@@ -147,7 +150,7 @@ fn clamp_replicas(world: &mut World, object: &mut Object) {
     object.json["spec"]["replicas"] = clamped.into();
 
     let text = format!("{} was scaled from {replicas} to {clamped}", object.key());
-    let assumption = Assumption::harmless(AssumptionKind::Invented, object.subject(), text);
+    let assumption = Assumption::harmless(AssumptionKind::Invented, object.report_name(), text);
     assumed::announce(&mut world.stage, assumption);
 }
 
@@ -199,7 +202,9 @@ async fn watch_listeners_again(
     run: &SurvivalRun,
     limit: Option<Duration>,
 ) -> StepResult {
-    if run.observation.borrow().listening.is_none() || world.fault.began().is_none() {
+    if run.observation.borrow().listening.is_none()
+        || world.fault_timeline.last_fault_or_healing().is_none()
+    {
         return Err(Failure::broken(
             "this step needs a fault of Redis, such as: When Redis refuses connections for 10 \
              seconds",
@@ -266,7 +271,7 @@ fn judge_listeners(world: &mut World, run: &SurvivalRun, only: Option<&ObjectKey
     let mut row = world.empty_event_row(event, Fate::NotTried);
     row.details.workers = results;
     row.details.findings = findings;
-    world.engine.result = Some(row);
+    world.engine.event_row = Some(row);
     step_result
 }
 
@@ -315,7 +320,7 @@ async fn its_applications_run(world: &mut World) -> StepResult {
     if world.stage.case.subject.workers().await.is_empty() {
         return Err(Failure::skipped("no application may start: add --run-applications=WORKLOAD"));
     }
-    if world.engine.impossible.is_some() {
+    if world.engine.impossible_event_reason.is_some() {
         return Ok(());
     }
 
@@ -375,7 +380,7 @@ async fn exclude_listeners_on_node(
 }
 
 fn has_testable_listener(listening: &ListeningRecord) -> bool {
-    listening.workloads.iter().any(|listener| listening.untestable(listener).is_none())
+    listening.workloads.iter().any(|listener| listening.result_if_untestable(listener).is_none())
 }
 
 declare!(the_workload_listens_again: NeedsApplications, ChecksListener, Names(1, "workload"));
@@ -391,7 +396,10 @@ async fn the_workload_listens_again(
     let key = listener_named(world, &name)?;
 
     let is_watched = find_listener(run.observation.borrow().listening.as_ref(), &key).is_some();
-    if !is_watched && world.fault.began().is_some() && world.has_inserted_steps() {
+    if !is_watched
+        && world.fault_timeline.last_fault_or_healing().is_some()
+        && world.has_inserted_steps()
+    {
         return Err(Failure::unprepared_by("the When of the first fault"));
     }
 
@@ -413,7 +421,7 @@ fn qualify_lone_database(world: &mut World, run: &SurvivalRun, key: &ObjectKey) 
     let observation = run.observation.borrow();
     let Some(listener) = find_listener(observation.listening.as_ref(), key) else { return Ok(()) };
 
-    let worker = world.stage.set()?.get(key).map(Object::subject).unwrap_or_default();
+    let worker = world.stage.set()?.get(key).map(Object::report_name).unwrap_or_default();
     let mut other_databases: BTreeSet<u64> = BTreeSet::new();
     for connection in &run.plan.usage.connections {
         let has_other_client = connection.clients.iter().any(|client| *client != worker);
@@ -439,14 +447,14 @@ fn qualify_lone_database(world: &mut World, run: &SurvivalRun, key: &ObjectKey) 
 /// more if it restarts.
 #[then("every worker listens again")]
 async fn every_worker_listens_again(world: &mut World) -> StepResult {
-    if world.engine.impossible.is_some() {
+    if world.engine.impossible_event_reason.is_some() {
         return Ok(());
     }
 
     let run = world.run().await?;
     let is_failover = world.stage.case.tagged_event() == Some(Event::Failover);
     if is_failover && !has_promoted_replica(&run) {
-        world.engine.impossible = Some("no replica took over".into());
+        world.engine.impossible_event_reason = Some("no replica took over".into());
         return Ok(());
     }
 

@@ -46,7 +46,7 @@ impl ParsedAmount {
     /// Parses a number with an optional suffix. If `is_time` is set, `5m` means five minutes.
     fn parse(text: &str, convention: SuffixConvention, is_time: bool) -> Option<Self> {
         let (number, suffix) = split_suffix(text)?;
-        if let Some(seconds) = seconds(text) {
+        if let Some(seconds) = parse_seconds(text) {
             return Some(Self::Time(seconds));
         }
         if matches!(suffix, "%" | "percent") {
@@ -98,7 +98,7 @@ fn has_suffix(text: &str) -> bool {
 }
 
 /// Parses a time with its unit, such as `500 ms`, into seconds.
-pub(super) fn seconds(text: &str) -> Option<f64> {
+pub(super) fn parse_seconds(text: &str) -> Option<f64> {
     let (number, suffix) = split_suffix(text)?;
     let factor = match suffix {
         "us" => 1e-6,
@@ -217,7 +217,7 @@ impl ExpectedValue {
 
     /// Returns both ends of the range from this value to `high`. Fails unless they are numbers of
     /// the same kind, in ascending order.
-    pub(super) fn up_to(self, high: Self) -> Result<(Self, Self), String> {
+    pub(super) fn range_up_to(self, high: Self) -> Result<(Self, Self), String> {
         let low = self.into_number()?;
         let high = high.into_number()?;
 
@@ -237,7 +237,7 @@ impl ExpectedValue {
     }
 
     pub(in crate::scenario::steps) fn is_time(&self) -> bool {
-        seconds(&self.text).is_some()
+        parse_seconds(&self.text).is_some()
     }
 
     /// Whether the value is a number such as `5m`, which may mean minutes or millions.
@@ -328,7 +328,7 @@ impl ExpectedValue {
 
         let is_time = matches!(unit, ImplicitUnit::Time(_) | ImplicitUnit::UnknownTime)
             || self.is_time()
-            || seconds(actual).is_some();
+            || parse_seconds(actual).is_some();
         let actual_amount = ParsedAmount::parse(actual, convention, is_time).ok_or(NO_NUMBER)?;
         let expected = ParsedAmount::parse(&self.text, convention, is_time).ok_or(NO_NUMBER)?;
         let actual =

@@ -7,7 +7,7 @@ use super::{
     command_line::split,
     meaning::{AbsenceMarker, ValueMeaning, is_among, look_up_row},
 };
-use crate::base::products::mentions_redis_with;
+use crate::base::products::mentions_redis_with_suffix;
 use std::{fmt, str::FromStr};
 
 /// The thing that a command acts on, for commands that do not act on a key.
@@ -74,19 +74,19 @@ const LAYOUTS: &[(&str, ReplyLayout)] = &[
 ];
 
 /// The position of the cursor among the words of a command.
-const CURSORS: &[(&str, usize)] = &[("SCAN", 1), ("HSCAN SSCAN ZSCAN", 2)];
+const CURSOR_POSITIONS: &[(&str, usize)] = &[("SCAN", 1), ("HSCAN SSCAN ZSCAN", 2)];
 /// Commands whose reply `redis-cli` prints as one item per line.
-const FLAT_LISTS: &str = "ACL|LIST ACL|USERS HGETALL HKEYS HMGET HPTTL HTTL HVALS KEYS LRANGE \
+const FLAT_LIST_COMMANDS: &str = "ACL|LIST ACL|USERS HGETALL HKEYS HMGET HPTTL HTTL HVALS KEYS LRANGE \
                           MGET ROLE SDIFF SINTER SMEMBERS SMISMEMBER SUNION ZRANGE ZRANGEBYSCORE \
                           ZREVRANGE";
 /// Commands that reply 0 if they did nothing.
-const CONDITIONAL: &str =
+const CONDITIONAL_COMMANDS: &str =
     "COPY EXPIRE EXPIREAT HSETNX LPUSHX MOVE MSETNX PEXPIRE PEXPIREAT RENAMENX RPUSHX SETNX SMOVE";
 /// Commands whose reply has fields that Redis names. In any other reply, an application names them.
-const REPORTS: &str = "ACL CLIENT CLUSTER CONFIG INFO MEMORY SENTINEL XINFO";
+const REPORT_COMMANDS: &str = "ACL CLIENT CLUSTER CONFIG INFO MEMORY SENTINEL XINFO";
 /// The commands of Redis 8.2 and its Sentinel. The list is needed because a server replies "unknown
 /// command" to both a disabled command and a mistyped one.
-const NAMES: &str = include_str!("command_names.txt");
+const COMMAND_NAMES: &str = include_str!("command_names.txt");
 
 /// A Redis command with its arguments. It has at least one word.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,8 +144,8 @@ impl StepCommand {
         let words: Vec<Vec<u8>> = shlex::split(&script)?
             .into_iter()
             // Skip to `redis-cli`, and then past its options to the name of the command.
-            .skip_while(|word| !Self::has_cli(word))
-            .skip_while(|word| !Self::is_name(word))
+            .skip_while(|word| !Self::calls_redis_cli(word))
+            .skip_while(|word| !Self::is_known_name(word))
             .map(String::into_bytes)
             .collect();
         if words.is_empty() { None } else { Some(Self(words)) }
@@ -157,13 +157,13 @@ impl StepCommand {
     }
 
     /// Whether the script names `redis-cli` or the like.
-    pub(in crate::scenario::steps) fn has_cli(script: &str) -> bool {
-        mentions_redis_with(script, "-cli")
+    pub(in crate::scenario::steps) fn calls_redis_cli(script: &str) -> bool {
+        mentions_redis_with_suffix(script, "-cli")
     }
 
     /// Whether Redis has a command of this name.
-    pub(in crate::scenario::steps) fn is_name(name: &str) -> bool {
-        is_among(NAMES, &name.to_uppercase())
+    pub(in crate::scenario::steps) fn is_known_name(name: &str) -> bool {
+        is_among(COMMAND_NAMES, &name.to_uppercase())
     }
 
     pub(in crate::scenario::steps) fn bytes(&self) -> &[Vec<u8>] {
@@ -192,7 +192,7 @@ impl StepCommand {
     }
 
     /// Whether the command is in this space-separated list of commands and subcommands.
-    pub(in crate::scenario::steps) fn is(&self, names: &str) -> bool {
+    pub(in crate::scenario::steps) fn is_one_of(&self, names: &str) -> bool {
         is_among(names, &self.name()) || is_among(names, &self.with_subcommand())
     }
 
@@ -252,34 +252,34 @@ impl StepCommand {
     }
 
     /// Returns the position of the cursor among the words; `None` unless the reply is paged.
-    pub(in crate::scenario::steps) fn cursor(&self) -> Option<usize> {
-        self.look_up(CURSORS)
+    pub(in crate::scenario::steps) fn cursor_position(&self) -> Option<usize> {
+        self.look_up(CURSOR_POSITIONS)
     }
 
     /// Whether the command is a `SCAN` or the like with the cursor 0.
     pub(in crate::scenario::steps) fn begins_at_first_page(&self) -> bool {
-        self.cursor().is_some_and(|cursor| self.word(cursor) == "0")
+        self.cursor_position().is_some_and(|cursor| self.word(cursor) == "0")
     }
 
     /// Whether Redis itself names the fields of the reply.
     pub(in crate::scenario::steps) fn is_report(&self) -> bool {
-        self.is(REPORTS)
+        self.is_one_of(REPORT_COMMANDS)
     }
 
     /// Whether `redis-cli` prints its reply as one item on each line.
     pub(in crate::scenario::steps) fn has_flat_list(&self) -> bool {
-        self.is(FLAT_LISTS)
+        self.is_one_of(FLAT_LIST_COMMANDS)
     }
 
     /// Returns the key that the command lists, provided that an empty reply proves that the key is
     /// empty. That is not so if the command has a filter or skips the first items.
     pub(in crate::scenario::steps) fn listed_key(&self) -> Option<String> {
         let is_listing = self
-            .is("HSCAN LRANGE SMEMBERS SSCAN XRANGE XREVRANGE ZRANGE ZREVRANGE ZSCAN")
+            .is_one_of("HSCAN LRANGE SMEMBERS SSCAN XRANGE XREVRANGE ZRANGE ZREVRANGE ZSCAN")
             && !self.has_option("BYLEX BYSCORE MATCH");
         // The word after the key is the cursor or the start of the range, if there is one.
         let is_from_start = ["", "0", "-", "+"].contains(&self.word(2).as_str());
-        let has_all_scores = self.is("ZRANGE ZRANGEBYSCORE")
+        let has_all_scores = self.is_one_of("ZRANGE ZRANGEBYSCORE")
             && is_among("-INF 0", &self.word(2))
             && is_among("+INF INF", &self.word(3));
 
@@ -294,8 +294,8 @@ impl StepCommand {
     /// number of entries.
     pub(in crate::scenario::steps) fn has_envelope(&self) -> bool {
         // `XPENDING key group`, without further arguments, returns a summary.
-        let is_pending_summary = self.is("XPENDING") && self.0.len() == 3;
-        self.is("XAUTOCLAIM XREAD XREADGROUP") || is_pending_summary
+        let is_pending_summary = self.is_one_of("XPENDING") && self.0.len() == 3;
+        self.is_one_of("XAUTOCLAIM XREAD XREADGROUP") || is_pending_summary
     }
 
     /// Whether this reply, although not an error, says that the command did not achieve its aim.
@@ -303,11 +303,11 @@ impl StepCommand {
         if self.scope() == Some(CommandScope::LastWrite) {
             return self.has_too_few_acknowledgements(reply);
         }
-        if self.is("SET ACL|DRYRUN") {
-            let returns_old_value = self.is("SET") && self.has_option("GET");
+        if self.is_one_of("SET ACL|DRYRUN") {
+            let returns_old_value = self.is_one_of("SET") && self.has_option("GET");
             return reply != "OK" && !returns_old_value;
         }
-        self.is(CONDITIONAL) && reply == "0"
+        self.is_one_of(CONDITIONAL_COMMANDS) && reply == "0"
     }
 
     /// Whether a count in the reply to `WAIT` or `WAITAOF` is below the argument that asked for it.
@@ -324,7 +324,7 @@ impl StepCommand {
 
     /// Returns the name of the setting if the command is a `CONFIG GET` for exactly one.
     pub(in crate::scenario::steps) fn setting(&self) -> Option<String> {
-        if !self.is("CONFIG|GET") || self.0.len() != 3 {
+        if !self.is_one_of("CONFIG|GET") || self.0.len() != 3 {
             return None;
         }
 
@@ -338,11 +338,11 @@ impl StepCommand {
         if let Some(setting) = self.setting() {
             return ValueMeaning::for_setting(&setting);
         }
-        if self.is("EXISTS TOUCH") && self.0.len() > 2 {
+        if self.is_one_of("EXISTS TOUCH") && self.0.len() > 2 {
             let key_count = self.0.len() - 1;
             // The reply counts the keys that exist, so a lower number means that some are absent.
             return ValueMeaning {
-                nothing: AbsenceMarker::Below(key_count),
+                absence_marker: AbsenceMarker::Below(key_count),
                 ..ValueMeaning::UNKNOWN
             };
         }

@@ -30,9 +30,9 @@ pub(in crate::scenario::steps) enum AbsenceMarker {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(in crate::scenario::steps) struct ValueMeaning {
     pub(in crate::scenario::steps) unit: ImplicitUnit,
-    pub(in crate::scenario::steps) nothing: AbsenceMarker,
+    pub(in crate::scenario::steps) absence_marker: AbsenceMarker,
     /// Numbers that are not amounts, each with its explanation.
-    pub(in crate::scenario::steps) specials: &'static [(&'static str, &'static str)],
+    pub(in crate::scenario::steps) special_numbers: &'static [(&'static str, &'static str)],
     /// The possible values of a setting or field that has only a few, separated by spaces.
     pub(in crate::scenario::steps) choices: &'static str,
 }
@@ -47,24 +47,25 @@ const BYTES: ImplicitUnit = ImplicitUnit::Size(1.0);
 // The base meanings from which the rows of the tables are built.
 
 /// A value without a known unit, which is absent only if it is nil or an empty list.
-const VALUE: ValueMeaning = ValueMeaning { nothing: AbsenceMarker::Nil, ..ValueMeaning::UNKNOWN };
+const VALUE: ValueMeaning =
+    ValueMeaning { absence_marker: AbsenceMarker::Nil, ..ValueMeaning::UNKNOWN };
 const COUNT: ValueMeaning =
-    ValueMeaning { unit: ImplicitUnit::Plain, nothing: AbsenceMarker::Below(1), ..VALUE };
+    ValueMeaning { unit: ImplicitUnit::Plain, absence_marker: AbsenceMarker::Below(1), ..VALUE };
 const EXPIRY: ValueMeaning = ValueMeaning {
-    nothing: AbsenceMarker::NoKey("-2"),
-    specials: &[("-1", "the key never expires"), ("-2", NO_SUCH_KEY)],
+    absence_marker: AbsenceMarker::NoKey("-2"),
+    special_numbers: &[("-1", "the key never expires"), ("-2", NO_SUCH_KEY)],
     ..VALUE
 };
 const SETTING: ValueMeaning =
-    ValueMeaning { nothing: AbsenceMarker::Never, choices: "yes no", ..VALUE };
+    ValueMeaning { absence_marker: AbsenceMarker::Never, choices: "yes no", ..VALUE };
 /// A limit for which 0 means that there is none.
 const LIMIT: ValueMeaning = ValueMeaning {
-    nothing: AbsenceMarker::Unset("0"),
-    specials: &[("0", "there is no limit"), ("0B", "there is no limit")],
+    absence_marker: AbsenceMarker::Unset("0"),
+    special_numbers: &[("0", "there is no limit"), ("0B", "there is no limit")],
     ..VALUE
 };
 /// A threshold for which 0 turns the feature off.
-const SWITCH: ValueMeaning = ValueMeaning { specials: &[("0", "it is off")], ..LIMIT };
+const SWITCH: ValueMeaning = ValueMeaning { special_numbers: &[("0", "it is off")], ..LIMIT };
 const ROLES: &str = "master slave sentinel";
 const POLICIES: &str = "noeviction allkeys-lru allkeys-lfu allkeys-lrm allkeys-random \
                         volatile-lru volatile-lfu volatile-lrm volatile-random volatile-ttl";
@@ -86,7 +87,7 @@ const COMMANDS: &[(&str, ValueMeaning)] = &[
     (
         "TYPE",
         ValueMeaning {
-            nothing: AbsenceMarker::NoKey("none"),
+            absence_marker: AbsenceMarker::NoKey("none"),
             choices: "none string list set zset hash stream vectorset ReJSON-RL",
             ..VALUE
         },
@@ -95,11 +96,14 @@ const COMMANDS: &[(&str, ValueMeaning)] = &[
     ("MEMORY|USAGE", ValueMeaning { unit: BYTES, ..VALUE }),
     ("OBJECT|IDLETIME", ValueMeaning { unit: SECONDS, ..VALUE }),
     ("GET HGET HMGET LPOS MGET OBJECT ZMSCORE ZRANK ZREVRANK ZSCORE", VALUE),
-    ("SET", ValueMeaning { nothing: AbsenceMarker::Declined, ..VALUE }),
-    ("INCR INCRBY DECR DECRBY HINCRBY", ValueMeaning { nothing: AbsenceMarker::Never, ..VALUE }),
+    ("SET", ValueMeaning { absence_marker: AbsenceMarker::Declined, ..VALUE }),
+    (
+        "INCR INCRBY DECR DECRBY HINCRBY",
+        ValueMeaning { absence_marker: AbsenceMarker::Never, ..VALUE },
+    ),
     (
         "LASTSAVE",
-        ValueMeaning { unit: ImplicitUnit::Plain, nothing: AbsenceMarker::Never, ..VALUE },
+        ValueMeaning { unit: ImplicitUnit::Plain, absence_marker: AbsenceMarker::Never, ..VALUE },
     ),
 ];
 
@@ -111,11 +115,11 @@ const SETTINGS_AND_FIELDS: &[(&str, ValueMeaning)] = &[
          requirepass save slave-announce-ip slaveof tls-ca-cert-dir tls-ca-cert-file \
          tls-cert-file tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file \
          tls-key-file tls-protocols unixsocket announce-ip sentinel-pass sentinel-user",
-        ValueMeaning { nothing: AbsenceMarker::Unset(""), ..VALUE },
+        ValueMeaning { absence_marker: AbsenceMarker::Unset(""), ..VALUE },
     ),
     (
         "port tls-port min-replicas-to-write min-slaves-to-write",
-        ValueMeaning { nothing: AbsenceMarker::Unset("0"), ..VALUE },
+        ValueMeaning { absence_marker: AbsenceMarker::Unset("0"), ..VALUE },
     ),
     (
         "maxmemory maxmemory-clients maxmemory-human redis-memory-max-bytes redis-config-maxmemory",
@@ -135,20 +139,20 @@ const SETTINGS_AND_FIELDS: &[(&str, ValueMeaning)] = &[
         "slowlog-log-slower-than",
         ValueMeaning {
             unit: MICROSECONDS,
-            nothing: AbsenceMarker::Unset("-1"),
-            specials: &[("-1", "it is off")],
+            absence_marker: AbsenceMarker::Unset("-1"),
+            special_numbers: &[("-1", "it is off")],
             ..VALUE
         },
     ),
     (
         "master-last-io-seconds-ago",
-        ValueMeaning { unit: SECONDS, specials: &[("-1", "the link is down")], ..SETTING },
+        ValueMeaning { unit: SECONDS, special_numbers: &[("-1", "the link is down")], ..SETTING },
     ),
     (
         "avg-ttl",
         ValueMeaning {
             unit: MILLISECONDS,
-            specials: &[("0", "no key expires, or Redis has sampled none yet")],
+            special_numbers: &[("0", "no key expires, or Redis has sampled none yet")],
             ..SETTING
         },
     ),
@@ -230,8 +234,8 @@ impl ValueMeaning {
     /// The meaning of a name that is in no table.
     pub(in crate::scenario::steps) const UNKNOWN: Self = Self {
         unit: ImplicitUnit::Unknown,
-        nothing: AbsenceMarker::Unknown,
-        specials: &[],
+        absence_marker: AbsenceMarker::Unknown,
+        special_numbers: &[],
         choices: "",
     };
 
@@ -255,7 +259,7 @@ impl ValueMeaning {
             ("CONFIG", _) => Self::for_setting(name),
             ("XINFO", "idle") => Self { unit: MILLISECONDS, ..VALUE },
             ("XINFO", "lag") => Self { unit: ImplicitUnit::Plain, ..VALUE },
-            _ => Self { nothing: AbsenceMarker::Nil, ..Self::for_setting(name) },
+            _ => Self { absence_marker: AbsenceMarker::Nil, ..Self::for_setting(name) },
         }
     }
 
@@ -286,7 +290,8 @@ impl ValueMeaning {
     /// Explains a special number, such as a `TTL` of -1, which lies in no range. `None` for an
     /// ordinary value.
     pub(in crate::scenario::steps) fn explain_special(self, actual: &str) -> Option<&'static str> {
-        if let Some(&(_, explanation)) = self.specials.iter().find(|(number, _)| *number == actual)
+        if let Some(&(_, explanation)) =
+            self.special_numbers.iter().find(|(number, _)| *number == actual)
         {
             return Some(explanation);
         }

@@ -36,13 +36,13 @@ pub(crate) const CUCUMBER_TYPES: [&str; 5] = ["string", "int", "float", "word", 
 
 /// Every type of parameter.
 pub(crate) static GRAMMAR: Grammar = Grammar(&[
-    plain::<String>("string", quoted!()),
-    plain::<i64>("int", "-?[0-9]+"),
-    plain::<f64>("float", "[-+.eE0-9]+"),
-    plain::<String>("word", "[^ ]+"),
-    plain::<String>("", ".*"),
-    plain::<Duration>(Duration::NAME, Duration::REGEX),
-    plain::<ExpectedValue>(
+    type_with_pattern::<String>("string", quoted!()),
+    type_with_pattern::<i64>("int", "-?[0-9]+"),
+    type_with_pattern::<f64>("float", "[-+.eE0-9]+"),
+    type_with_pattern::<String>("word", "[^ ]+"),
+    type_with_pattern::<String>("", ".*"),
+    type_with_pattern::<Duration>(Duration::NAME, Duration::REGEX),
+    type_with_pattern::<ExpectedValue>(
         "value",
         concat!(
             quoted!(),
@@ -65,7 +65,7 @@ pub(crate) static GRAMMAR: Grammar = Grammar(&[
 ]);
 
 /// Defines a type that has a regular expression instead of forms, and is valid if it parses as `T`.
-const fn plain<T: FromStr<Err: ToString>>(
+const fn type_with_pattern<T: FromStr<Err: ToString>>(
     name: &'static str,
     pattern: &'static str,
 ) -> ParameterType {
@@ -165,7 +165,7 @@ one_of!(Fault(RedisFaultKind) = "fault" {
 
 // The kind of data that the test clients write.
 one_of!(Data(run::ClientData) = "data" {
-    "keys" => run::ClientData::KEYS,
+    "keys" => run::ClientData::STRINGS,
     "streams" => STREAMS,
 });
 
@@ -356,7 +356,7 @@ forms!(CheckComparison = "comparison", next {
     "is at least {value}" => Self::Range(Some(next.parse::<ExpectedValue>()?.into_number()?), None),
     "is at most {value}" => Self::Range(None, Some(next.parse::<ExpectedValue>()?.into_number()?)),
     "is between {value} and {value}" => {
-        let (low, high) = next.parse::<ExpectedValue>()?.up_to(next.parse()?)?;
+        let (low, high) = next.parse::<ExpectedValue>()?.range_up_to(next.parse()?)?;
         Self::Range(Some(low), Some(high))
     },
     "is present" => Self::Present,
@@ -598,7 +598,7 @@ impl FromStr for Duration {
 
     fn from_str(text: &str) -> Result<Self, String> {
         const SECONDS_PER_DAY: f64 = 86_400.0;
-        match amount::seconds(text) {
+        match amount::parse_seconds(text) {
             Some(seconds) if (0.0..=SECONDS_PER_DAY).contains(&seconds) => {
                 Ok(Self(time::Duration::from_secs_f64(seconds)))
             }

@@ -20,7 +20,7 @@ pub(in crate::scenario::steps) fn add(
     } else {
         // A caveat is stored as an assumption. `Helps` means that a pass counts, and that the
         // report names the assumption.
-        world.stage.assumed.add(Assumption::new(
+        world.stage.assumptions.add(Assumption::new(
             AssumptionKind::Caveat,
             VerdictEffect::Helps,
             label,

@@ -73,23 +73,28 @@ pub(crate) struct PremiseState {
     /// The files in which Redis had saved that data are deleted or replaced too.
     pub(in crate::scenario::steps) files_were_deleted: bool,
     /// A block of commands has `FLUSHALL` or `FLUSHDB`, which Redis may have refused.
-    pub(in crate::scenario::steps) block_flushes: bool,
+    pub(in crate::scenario::steps) commands_may_flush: bool,
     /// A step allows a loss of writes, or may have caused one on purpose.
     pub(in crate::scenario::steps) allows_loss: bool,
     /// Whether the user's own code has opened a connection or called `kubectl`; `None` if the
     /// scenario has run no such code.
-    pub(in crate::scenario::steps) reached: Option<Arc<AtomicBool>>,
+    pub(in crate::scenario::steps) own_code_connected: Option<Arc<AtomicBool>>,
     /// A step written in Rust has run another step or read an answer.
-    pub(in crate::scenario::steps) has_asked: bool,
+    pub(in crate::scenario::steps) rust_step_used_scenario: bool,
     /// A command has run on this machine.
-    pub(in crate::scenario::steps) has_commands: bool,
+    pub(in crate::scenario::steps) has_run_local_command: bool,
 }
 
 impl World {
     /// States the premise that the user's own code has reached the deployment. Call it once all of
     /// that code has run.
     pub(crate) fn require_own_code_connected(&mut self) {
-        let PremiseState { reached, has_asked, has_commands, .. } = &self.grounds;
+        let PremiseState {
+            own_code_connected: reached,
+            rust_step_used_scenario: has_asked,
+            has_run_local_command: has_commands,
+            ..
+        } = &self.premises;
         let has_connected = reached.as_ref().is_none_or(|reached| reached.load(Ordering::Relaxed));
 
         // Rust code that runs steps has used the deployment, even without a connection of its own.
@@ -107,14 +112,20 @@ impl World {
         if self.recommendations.is_beyond_the_guarantee() {
             self.stage.note(format!("a recommendation was not tested: {}", premise.reason()));
         } else {
-            self.grounds.unmet.push(premise);
+            self.premises.unmet.push(premise);
         }
     }
 
     /// States the premise that a fault or a successful `When` step came before the check.
     pub(in crate::scenario::steps) fn require_earlier_change(&mut self) {
-        self.require_premise(Premise::Change, self.fault.has_acted_before(self.step));
-        self.require_premise(Premise::ActionSucceeded, !self.fault.has_failed_before(self.step));
+        self.require_premise(
+            Premise::Change,
+            self.fault_timeline.has_acted_before(self.step_index),
+        );
+        self.require_premise(
+            Premise::ActionSucceeded,
+            !self.fault_timeline.has_failed_before(self.step_index),
+        );
     }
 
     /// States that a check left out one of the items that it covers, such as `alert RedisDown`.
@@ -123,7 +134,7 @@ impl World {
         if self.recommendations.is_beyond_the_guarantee() {
             self.stage.note(format!("a recommendation was tested in part: {item} {reason}"));
         } else {
-            self.stage.assumed.add(Assumption::not_asked(item, reason));
+            self.stage.assumptions.add(Assumption::left_out(item, reason));
         }
     }
 

@@ -26,7 +26,7 @@ use std::{
 };
 
 /// The number of time bins in which writes are counted. In a chart, each is then a few pixels wide.
-const BINS: u32 = 120;
+const BIN_COUNT: u32 = 120;
 /// The maximum number of states per server. The shortest are merged.
 const MAX_STATES: usize = 60;
 /// The maximum number of servers and of events in a history.
@@ -45,7 +45,7 @@ struct FaultRecords<'s> {
     ledger: &'s Ledger,
     outages: &'s [Outage],
     /// The result of reading the writes back.
-    compared: Option<&'s Comparison>,
+    comparison: Option<&'s Comparison>,
     /// The roles of the servers over time.
     observed: Option<&'s Observation>,
 }
@@ -83,14 +83,17 @@ impl World {
     pub fn history(&self) -> Option<History> {
         let records = FaultRecords {
             clock: self.stage.evidence().clock(),
-            events: &self.fault.events,
-            limit: self.fault.limit.as_ref(),
+            events: &self.fault_timeline.events,
+            limit: self.fault_timeline.recovery_limit.as_ref(),
             ledger: &self.engine.ledger,
             outages: &self.engine.outages,
-            compared: self.engine.compared.as_ref(),
+            comparison: self.engine.last_comparison.as_ref(),
             observed: self.engine.observed.as_ref(),
         };
-        Some(History { contents: self.fault.contents.clone(), ..records.history()? })
+        Some(History {
+            contents: self.fault_timeline.application_contents.clone(),
+            ..records.history()?
+        })
     }
 
     /// Whether every write that was acknowledged before the first fault is lost.
@@ -108,7 +111,7 @@ impl World {
         run: &SurvivalRun,
         faults_unix_ns: &[u64],
     ) -> Option<Outage> {
-        longest(&outages_since(self, run, faults_unix_ns)).cloned()
+        longest_of_outages(&outages_since(self, run, faults_unix_ns)).cloned()
     }
 
     /// Adds a note with the longest outage (RTO) and the longest span of lost writes (RPO).
@@ -124,7 +127,7 @@ impl World {
         }
 
         let outages = outages_of_run(self, run);
-        let Some(outage) = longest(&outages) else { return };
+        let Some(outage) = longest_of_outages(&outages) else { return };
         let clock = self.stage.evidence().clock();
         let lost_span = longest_loss(&outages, comparison, &clock).unwrap_or_default();
 
@@ -140,7 +143,8 @@ impl World {
     /// Returns the Unix time at which each fault began.
     pub(in crate::scenario::steps) fn faults_unix_ns(&self) -> Vec<u64> {
         let clock = self.stage.evidence().clock();
-        let faults = self.fault.events.iter().filter(|event| event.kind == EventKind::Fault);
+        let faults =
+            self.fault_timeline.events.iter().filter(|event| event.kind == EventKind::Fault);
         faults.map(|fault| to_unix_ns(&clock, fault.at)).collect()
     }
 }
@@ -159,10 +163,10 @@ fn outages_since(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Ve
         let measured = run.observation.borrow().outage(&(fault_ms..next_fault_ms));
         let Some(measured) = measured else { continue };
 
-        if measured.down_ms > 0 || measured.is_open {
+        if measured.down_ms > 0 || measured.is_ongoing {
             let from = from_observation_ms(world, run, measured.from_ms);
             let until = from + Duration::from_millis(measured.down_ms);
-            outages.push(Outage { span: Span { from, until }, recovered: !measured.is_open });
+            outages.push(Outage { span: Span { from, until }, recovered: !measured.is_ongoing });
         }
     }
     outages
@@ -177,7 +181,7 @@ pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
 
     let Some(probe_due_ms) = run.observation.borrow().skipped_until_ms else { return };
     let probe_due = from_observation_ms(world, run, probe_due_ms);
-    let mut events = world.fault.events.iter_mut();
+    let mut events = world.fault_timeline.events.iter_mut();
     let early_ready = events.rfind(|event| event.kind == EventKind::Ready && event.at < probe_due);
     if let Some(ready) = early_ready {
         ready.at = probe_due;
@@ -208,7 +212,7 @@ fn start_since_epoch(clock: &Clock) -> Duration {
 }
 
 /// Returns the longest outage. One without an end is longer than any other.
-fn longest(outages: &[Outage]) -> Option<&Outage> {
+fn longest_of_outages(outages: &[Outage]) -> Option<&Outage> {
     outages.iter().max_by_key(|outage| (!outage.recovered, outage.span.time()))
 }
 
@@ -243,7 +247,7 @@ impl FaultRecords<'_> {
 
         let servers = self.servers();
         let mut events = self.all_events(&servers, first_fault);
-        let outage = longest(self.outages).cloned();
+        let outage = longest_of_outages(self.outages).cloned();
         let loss = self.loss(first_fault);
         let two_masters =
             self.observed.and_then(Observation::two_writable).map(|writable_pair| TwoMasters {
@@ -264,8 +268,8 @@ impl FaultRecords<'_> {
         };
         let shown = self.with_margins(eventful, first_fault);
         let shown_ms = u64::try_from(shown.time().as_millis()).unwrap_or(u64::MAX);
-        let bin_width = Duration::from_millis(shown_ms / u64::from(BINS) + 1);
-        let span = Span { from: shown.from, until: shown.from + bin_width * BINS };
+        let bin_width = Duration::from_millis(shown_ms / u64::from(BIN_COUNT) + 1);
+        let span = Span { from: shown.from, until: shown.from + bin_width * BIN_COUNT };
 
         // Leave out everything outside that time.
         events.retain(|event| event.at >= span.from);
@@ -343,7 +347,7 @@ impl FaultRecords<'_> {
     /// Returns the number of lost writes, with the longest span from one of them to an outage.
     /// `None` if nothing was lost or the writes were not read back.
     fn loss(&self, first_fault: Duration) -> Option<Loss> {
-        let comparison = self.compared?;
+        let comparison = self.comparison?;
         let loss = comparison.loss.as_ref()?;
 
         let first_lost = from_unix_ns(&self.clock, loss.first_unix_ns);
@@ -369,7 +373,7 @@ impl FaultRecords<'_> {
             }
         }
         let lost =
-            self.compared.map(|compared| compared.missed_unix_ns.as_slice()).unwrap_or_default();
+            self.comparison.map(|compared| compared.missed_unix_ns.as_slice()).unwrap_or_default();
 
         let acknowledged = self.count_by_bin(&acknowledged, span, bin);
         let lost = self.count_by_bin(lost, span, bin);
@@ -382,7 +386,7 @@ impl FaultRecords<'_> {
             acknowledged_before: acknowledged.before,
             lost_before: lost.before,
             went_on: self.writing_periods(span),
-            compared: self.compared.is_some(),
+            compared: self.comparison.is_some(),
         }
     }
 
@@ -407,7 +411,7 @@ impl FaultRecords<'_> {
 
     /// Counts the times before the span, and those in each of its bins.
     fn count_by_bin(&self, times_unix_ns: &[u64], span: Span, bin: Duration) -> BinnedCounts {
-        let mut counts = BinnedCounts { before: 0, bins: vec![0; BINS as usize] };
+        let mut counts = BinnedCounts { before: 0, bins: vec![0; BIN_COUNT as usize] };
         for &unix_ns in times_unix_ns {
             let Some(offset) = from_unix_ns(&self.clock, unix_ns).checked_sub(span.from) else {
                 counts.before += 1;
@@ -676,7 +680,7 @@ mod tests {
             limit: None,
             ledger: &ledger,
             outages: &outages,
-            compared: Some(&lost),
+            comparison: Some(&lost),
             observed: None,
         };
         let history = seen.history().expect("something was broken");
@@ -719,7 +723,7 @@ mod tests {
                 limit: None,
                 ledger: &ledger,
                 outages: &[],
-                compared: None,
+                comparison: None,
                 observed: None,
             };
             serde_json::to_vec(&seen.history()).expect("JSON").len()
@@ -740,7 +744,7 @@ mod tests {
             limit: None,
             ledger: &NOBODY,
             outages: &[],
-            compared: None,
+            comparison: None,
             observed: None,
         };
         assert_eq!(seen.history(), None);
@@ -798,7 +802,7 @@ mod tests {
             limit: None,
             ledger: &NOBODY,
             outages: &[],
-            compared: None,
+            comparison: None,
             observed: Some(&observed),
         };
         let history = seen.history().expect("something was broken");

@@ -41,18 +41,18 @@ pub struct World {
     /// The client pod, and the values that steps leave for later steps.
     pub(super) data: ScenarioData,
     /// The faults and other actions of the steps so far.
-    pub(crate) fault: FaultTimeline,
+    pub(crate) fault_timeline: FaultTimeline,
     /// The survival engine, which writes data, injects faults and finds lost writes.
     pub(super) engine: SurvivalState,
     pub(super) applications: ApplicationState,
     /// Whether the remaining steps are only recommended, and the warnings so far.
     pub(super) recommendations: Recommendations,
     /// The index of the current step.
-    pub(crate) step: usize,
+    pub(crate) step_index: usize,
     /// The number of steps that the user's own code has inserted up to the current step.
-    pub(super) inserted: usize,
+    pub(super) inserted_step_count: usize,
     /// The conditions without which a passed check would prove nothing.
-    pub(crate) grounds: grounds::PremiseState,
+    pub(crate) premises: grounds::PremiseState,
     /// Further values that steps leave for later steps, one of each type.
     pub(crate) state: state::TypeMap,
 }
@@ -72,26 +72,26 @@ impl World {
         Self {
             stage: ScenarioStage::new(case, environments, evidence),
             data: ScenarioData::default(),
-            fault: FaultTimeline::default(),
+            fault_timeline: FaultTimeline::default(),
             engine: SurvivalState::default(),
             applications: ApplicationState::default(),
             recommendations: Recommendations::default(),
-            step: 0,
-            inserted: 0,
-            grounds: grounds::PremiseState::default(),
+            step_index: 0,
+            inserted_step_count: 0,
+            premises: grounds::PremiseState::default(),
             state: state::TypeMap::default(),
         }
     }
 
     /// Advances to the step that has this index in the feature file's scenario.
     pub(crate) fn advance_to_step(&mut self, index: usize) {
-        self.step = index + self.inserted;
-        self.stage.assumed.begin_step();
+        self.step_index = index + self.inserted_step_count;
+        self.stage.assumptions.begin_step();
     }
 
     /// Returns the index of the current step in the feature file's scenario.
     pub(crate) fn step_index_in_feature(&self) -> usize {
-        self.step - self.inserted
+        self.step_index - self.inserted_step_count
     }
 
     /// Returns the store for this scenario's evidence.
@@ -104,14 +104,14 @@ impl World {
     /// Also true for a case without a mutant.
     #[must_use]
     pub fn mutated(&self) -> bool {
-        self.stage.mutated
+        self.stage.is_mutated
     }
 
     /// Reassesses the failure of a step. A difference between the test and production, or a
     /// crashing metrics exporter, may have caused it instead of the manifests.
     pub(crate) fn reassess_failure(&self, failure: Failure) -> Failure {
-        let current_step = self.stage.case.scenario.steps.get(self.step);
-        let is_start_failure = self.has_only_files()
+        let current_step = self.stage.case.scenario.steps.get(self.step_index);
+        let is_start_failure = self.start_failed_without_redis()
             || current_step.is_some_and(|step| Property::StartsRedis.applies_to(step));
 
         let failure =
@@ -141,7 +141,7 @@ impl World {
     /// Returns the example programs that ran in place of images.
     #[must_use]
     pub fn fixtures(&self) -> Vec<String> {
-        self.stage.fixtures.clone()
+        self.stage.example_programs.clone()
     }
 
     /// Returns the progress of the clients that keep writing; `None` if there are none.

@@ -45,7 +45,7 @@ pub(in crate::scenario::steps) struct ServerInstance {
     pub(in crate::scenario::steps) server: roles::Server,
     pub(in crate::scenario::steps) is_sentinel: bool,
     /// Whether it answered the last poll.
-    pub(in crate::scenario::steps) answers: bool,
+    pub(in crate::scenario::steps) is_responsive: bool,
 }
 
 impl ServerInstance {
@@ -61,7 +61,7 @@ impl ServerInstance {
             host: deployment.host(member),
             server: deployment.server(member)?.role.clone(),
             is_sentinel: member.is_sentinel,
-            answers: member.answers(),
+            is_responsive: member.answers(),
         })
     }
 
@@ -85,9 +85,9 @@ impl World {
             let timeout = if self.stage.case.tests_one_redis() {
                 None
             } else {
-                Some(self.stage.start_limit()?)
+                Some(self.stage.start_timeout()?)
             };
-            return Box::pin(start(self, timeout)).await;
+            return Box::pin(start_run(self, timeout)).await;
         };
 
         // An event such as an upgrade gives the run its new manifests itself, so it needs no
@@ -113,7 +113,7 @@ impl World {
 
     /// Waits until every Redis pod is ready and Redis answers through its Service. Without a
     /// `timeout`, waits as long as the manifests allow.
-    pub(crate) async fn redis_becomes_ready(&mut self, timeout: Option<Duration>) -> StepResult {
+    pub(crate) async fn await_redis_ready(&mut self, timeout: Option<Duration>) -> StepResult {
         if self.engine.run.is_some() {
             return await_ready(self, timeout).await;
         }
@@ -219,7 +219,7 @@ impl World {
         &mut self,
     ) -> StepResult<Vec<ServerInstance>> {
         let are_sentinels = false;
-        instances(self, are_sentinels).await
+        running_instances(self, are_sentinels).await
     }
 
     /// Returns every Sentinel. Fails if one is missing.
@@ -227,14 +227,14 @@ impl World {
         &mut self,
     ) -> StepResult<Vec<ServerInstance>> {
         let are_sentinels = true;
-        instances(self, are_sentinels).await
+        running_instances(self, are_sentinels).await
     }
 }
 
 /// Starts the scenario's run. `timeout` is how long the pods may take to start. It is `None` for a
 /// scenario that deploys only one Redis with its dependencies; the pods may then take as long as
 /// their manifests allow.
-async fn start(world: &mut World, timeout: Option<Duration>) -> StepResult<Rc<SurvivalRun>> {
+async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<Rc<SurvivalRun>> {
     world.stage.require_redis_images()?;
     let plan = deploy::plan(world)?;
     skip_if_untestable(&plan)?;
@@ -250,7 +250,7 @@ async fn start(world: &mut World, timeout: Option<Duration>) -> StepResult<Rc<Su
 
     // The run may restart workloads that failed because they started too early. It must not do so
     // for a scenario that applies the manifests in a `When` step, which tests its own order.
-    let may_correct_order = !world.fault.has_acted_before(world.step);
+    let may_correct_order = !world.fault_timeline.has_acted_before(world.step_index);
     let starting = async move {
         let run = SurvivalRun::start(plan, target, client, timeout).await?;
         if may_correct_order { run.start_in_order(timeout).await } else { Ok(run) }
@@ -295,14 +295,14 @@ async fn await_ready(world: &mut World, timeout: Option<Duration>) -> StepResult
     let began = Instant::now();
     let timeout = match timeout {
         Some(timeout) => timeout,
-        None => world.stage.start_limit()?,
+        None => world.stage.start_timeout()?,
     };
     let time_left = || timeout.saturating_sub(began.elapsed());
 
     let run = if world.engine.run.is_some() {
         world.run().await?
     } else {
-        Box::pin(start(world, Some(timeout))).await?
+        Box::pin(start_run(world, Some(timeout))).await?
     };
     let final_state = run.await_goal(WaitGoal::Ready, Some(time_left())).await?;
     if !final_state.problems.is_empty() {
@@ -348,7 +348,10 @@ async fn await_sidecars(world: &mut World, run: &SurvivalRun) -> StepResult {
 }
 
 /// Returns all Sentinels or all Redis servers. Fails unless the expected number of them runs.
-async fn instances(world: &mut World, are_sentinels: bool) -> StepResult<Vec<ServerInstance>> {
+async fn running_instances(
+    world: &mut World,
+    are_sentinels: bool,
+) -> StepResult<Vec<ServerInstance>> {
     let run = world.run().await?;
     let mut members = run.poll().await?.members;
     members.retain(|member| {

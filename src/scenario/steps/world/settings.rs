@@ -13,7 +13,7 @@ use serde_json::Value;
 
 /// The settings that `INFO` shows, each with the name of its field there. `INFO` writes `yes` and
 /// `no` as 1 and 0.
-const IN_INFO: [(&str, &str); 7] = [
+const INFO_FIELD_BY_SETTING: [(&str, &str); 7] = [
     ("maxmemory", "maxmemory"),
     ("maxmemory-policy", "maxmemory_policy"),
     ("maxclients", "maxclients"),
@@ -90,7 +90,7 @@ async fn setting_from_info(
     instance: &ServerInstance,
     name: &str,
 ) -> StepResult<Option<String>> {
-    let Some(field) = look_up(&IN_INFO, name) else { return Ok(None) };
+    let Some(field) = look_up(&INFO_FIELD_BY_SETTING, name) else { return Ok(None) };
     let reply = world.reply(&instance.endpoint, &["INFO"]).await?;
     let Some(info) = reply.text() else { return Ok(None) };
     let Some(value) = replies::field(&info, field) else { return Ok(None) };

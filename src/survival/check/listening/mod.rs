@@ -18,7 +18,7 @@ use std::fmt;
 /// How long a workload must keep listening. A stuck worker may still block for a moment.
 pub(in crate::survival) const STEADY_MS: u64 = 5000;
 /// The minimum number of samples from which a level counts as steady.
-const FEWEST_SAMPLES: usize = 6;
+const MIN_STEADY_SAMPLES: usize = 6;
 /// With this many error replies, Redis counts as refusing a worker's commands. A healthy worker may
 /// get an error or two, such as NOGROUP before it creates its consumer group again.
 const REPEATED_ERRORS: u64 = 5;
@@ -53,7 +53,7 @@ impl ListeningResult {
     }
 
     /// Whether the workload listens again; `None` if that is unknown.
-    pub(crate) fn verdict(&self) -> Option<bool> {
+    pub(crate) fn is_listening_again(&self) -> Option<bool> {
         match self {
             Self::Again { .. } => Some(true),
             Self::NoWorker { .. } | Self::NotTested { .. } => None,
@@ -87,12 +87,12 @@ impl fmt::Display for ListeningResult {
     }
 }
 
-/// Returns the samples of the last [`STEADY_MS`], and at least [`FEWEST_SAMPLES`] of them. Returns
-/// `None` if there are too few samples, or if they do not cover that time.
+/// Returns the samples of the last [`STEADY_MS`], and at least [`MIN_STEADY_SAMPLES`] of them.
+/// Returns `None` if there are too few samples, or if they do not cover that time.
 fn recent_samples(samples: &[ListeningSample]) -> Option<&[ListeningSample]> {
     let end_ms = samples.last()?.at_ms;
     let start_by_time = samples.iter().rposition(|sample| sample.at_ms + STEADY_MS <= end_ms)?;
-    let start_by_count = samples.len().checked_sub(FEWEST_SAMPLES)?;
+    let start_by_count = samples.len().checked_sub(MIN_STEADY_SAMPLES)?;
     Some(&samples[start_by_time.min(start_by_count)..])
 }
 
@@ -203,7 +203,7 @@ impl ListeningRecord {
     pub(crate) fn check(&self, workload: &ListeningWorkload) -> ListeningResult {
         let certain_result = workload
             .fatal_exit()
-            .or_else(|| self.untestable(workload))
+            .or_else(|| self.result_if_untestable(workload))
             .or_else(|| workload.final_result());
         if let Some(result) = certain_result {
             return result;
@@ -222,7 +222,10 @@ impl ListeningRecord {
 
     /// Returns a result that says why a fault cannot show anything about this workload; `None` if
     /// the workload can be tested.
-    pub(crate) fn untestable(&self, workload: &ListeningWorkload) -> Option<ListeningResult> {
+    pub(crate) fn result_if_untestable(
+        &self,
+        workload: &ListeningWorkload,
+    ) -> Option<ListeningResult> {
         if let Some(why_not_watched) = &workload.obstacle {
             return Some(ListeningResult::NotTested { reason: why_not_watched.clone() });
         }

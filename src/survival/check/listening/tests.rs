@@ -60,7 +60,7 @@ fn a_worker_whose_reads_are_refused_is_not_busy() {
         ListeningRecord { errors: [("NOGROUP".into(), 30)].into(), ..ListeningRecord::default() };
     assert_eq!(listening.check(&listener("bbbbbb", "pppppppp")), ListeningResult::Never);
     assert_eq!(
-        listening.check(&listener("bbbbbb", "bpbpbpbp")).verdict(),
+        listening.check(&listener("bbbbbb", "bpbpbpbp")).is_listening_again(),
         None,
         "the errors are those of another client"
     );
@@ -69,7 +69,7 @@ fn a_worker_whose_reads_are_refused_is_not_busy() {
 #[test]
 fn a_subscriber_that_may_be_in_a_long_job_does_not_pass() {
     let listening = ListeningRecord { served_pops: true, ..ListeningRecord::default() };
-    assert_eq!(listening.check(&listener("ssssss", "ssssss")).verdict(), None);
+    assert_eq!(listening.check(&listener("ssssss", "ssssss")).is_listening_again(), None);
 }
 
 #[rstest]
@@ -83,7 +83,7 @@ fn a_restart_counts_only_if_the_manifests_ask_for_it(
 ) {
     let listener =
         ListeningWorkload { restart, last_exit: Some(code), ..listener("bbbbbb", "rrrrrr") };
-    assert_eq!(ListeningRecord::default().check(&listener).verdict(), Some(listens));
+    assert_eq!(ListeningRecord::default().check(&listener).is_listening_again(), Some(listens));
 }
 
 #[rstest]
@@ -100,7 +100,7 @@ fn a_workload_that_fails_for_good_need_not_have_blocked(
 ) {
     let listener =
         ListeningWorkload { restart, last_exit: Some(code), ..listener(before, "dddddd") };
-    assert_eq!(ListeningRecord::default().check(&listener).verdict(), verdict);
+    assert_eq!(ListeningRecord::default().check(&listener).is_listening_again(), verdict);
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn each_recorded_verdict_agrees_with_a_real_job() {
             serde_json::from_slice(&fs::read(&path).expect("a recording")).expect("JSON");
         for listener in &listening.workloads {
             assert_eq!(
-                listening.check(listener).verdict(),
+                listening.check(listener).is_listening_again(),
                 Some(did_job[&listener.key().name]),
                 "{}: {}",
                 path.display(),

@@ -45,7 +45,9 @@ pub(super) async fn connect(
         }
         Some(MasterRoute::Cluster { seeds, key }) => {
             let connect_to_owner = |seed| follow_redirects(seed, key, limits);
-            ask_any(seeds, address, limits, connect_to_owner).await.map_err(ExchangeError::NotSent)
+            ask_until_one_succeeds(seeds, address, limits, connect_to_owner)
+                .await
+                .map_err(ExchangeError::NotSent)
         }
     }
 }
@@ -103,7 +105,7 @@ async fn start_after<F: Future>(delay: Duration, attempt: F) -> F::Output {
 
 /// Calls `ask` for these hosts until one call succeeds. For a host name with several addresses,
 /// such as that of a headless Service, every address is a candidate.
-async fn ask_any<T, F>(
+async fn ask_until_one_succeeds<T, F>(
     hosts: &[(String, u16)],
     login: &RedisAddress,
     limits: Limits,
@@ -155,7 +157,7 @@ async fn find_master(
     login: &RedisAddress,
     limits: Limits,
 ) -> Result<(String, u16), ExchangeError> {
-    let asking = ask_any(sentinels, login, limits, |sentinel| async move {
+    let asking = ask_until_one_succeeds(sentinels, login, limits, |sentinel| async move {
         let master = ask_sentinel(&sentinel, master_name, limits).await;
         master.map_err(|reason| format!("{}:{} {reason}", sentinel.host, sentinel.port))
     });

@@ -18,7 +18,7 @@ pub(crate) const VALUE_BYTES: usize = 100;
 /// The number of the first batch in key names. Starting here gives all numbers the same length.
 pub(crate) const FIRST_BATCH: u64 = 1_000_000;
 /// Stands for the seven digits of the batch number in the encoded command.
-const PLACEHOLDER: &[u8] = &[0xff; 7];
+const BATCH_NUMBER_PLACEHOLDER: &[u8] = &[0xff; 7];
 /// The number of batches that are sent before their replies are read.
 const PIPELINE_DEPTH: u64 = 8;
 
@@ -83,7 +83,7 @@ impl CommandTemplate {
     fn new(fill: &Fill, connection: &RedisConnection) -> Self {
         let mut args = vec![Vec::from(if fill.only_count { "EXISTS" } else { "MSET" })];
         for index in 0..KEYS_PER_BATCH {
-            args.push(key(&fill.prefix, PLACEHOLDER, index));
+            args.push(key(&fill.prefix, BATCH_NUMBER_PLACEHOLDER, index));
             if !fill.only_count {
                 // With an empty template, the value consists only of pseudo-random letters.
                 let seed = 1;
@@ -94,7 +94,9 @@ impl CommandTemplate {
         let mut encoded = Vec::new();
         connection.encode(&args, &mut encoded);
         let number_offsets = (0..encoded.len())
-            .filter(|&offset| encoded[offset] == 0xff && encoded[offset..].starts_with(PLACEHOLDER))
+            .filter(|&offset| {
+                encoded[offset] == 0xff && encoded[offset..].starts_with(BATCH_NUMBER_PLACEHOLDER)
+            })
             .collect();
         Self { encoded, number_offsets }
     }
@@ -103,7 +105,8 @@ impl CommandTemplate {
     fn for_batch(&mut self, batch: u64) -> &[u8] {
         let number = (FIRST_BATCH + batch).to_string();
         for &offset in &self.number_offsets {
-            self.encoded[offset..offset + PLACEHOLDER.len()].copy_from_slice(number.as_bytes());
+            self.encoded[offset..offset + BATCH_NUMBER_PLACEHOLDER.len()]
+                .copy_from_slice(number.as_bytes());
         }
         &self.encoded
     }

@@ -40,13 +40,14 @@ use std::{
     process::ExitCode,
     time::{Instant, SystemTime},
 };
-pub(super) use stream::UNTRUSTED_CERTIFICATE;
+pub(super) use stream::UNTRUSTED_CERTIFICATE_PREFIX;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
 };
 use wire::{
-    AgentRequest, Answer, Bytes, Limits, Op, PROTOCOL, RecordBody, RedisAddress, Reply, Value,
+    AgentRequest, Answer, Bytes, Limits, Op, PROTOCOL_VERSION, RecordBody, RedisAddress, Reply,
+    Value,
 };
 
 /// The maximum number of requests that are read but not yet started.
@@ -115,7 +116,8 @@ async fn serve(mut requests: mpsc::Receiver<Result<AgentRequest, String>>, outpu
     let mut tasks = JoinSet::new();
     let mut stop_signals: HashMap<u64, watch::Sender<bool>> = HashMap::new();
 
-    let hello = RecordBody::Hello { protocol: PROTOCOL, wall_unix_ns: state.clock.wall_unix_ns };
+    let hello =
+        RecordBody::Hello { protocol: PROTOCOL_VERSION, wall_unix_ns: state.clock.wall_unix_ns };
     if output.send(hello).await.is_err() {
         return;
     }

@@ -36,12 +36,8 @@ pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
     let builder = match tls.verify {
         TlsVerification::Full => builder.with_root_certificates(roots),
         verification => {
-            let verifier = AnyHostNameVerifier {
-                verify: verification,
-                trusted: trusted_certificates,
-                roots,
-                algorithms,
-            };
+            let verifier =
+                AnyHostNameVerifier { verification, trusted_certificates, roots, algorithms };
             builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         }
     };
@@ -86,9 +82,9 @@ fn parse_certificates(pem: &str) -> Vec<CertificateDer<'static>> {
 #[derive(Debug)]
 struct AnyHostNameVerifier {
     /// Whether to check the CA, or nothing at all.
-    verify: TlsVerification,
+    verification: TlsVerification,
     /// The certificates of the trusted bundle, as they were given.
-    trusted: Vec<CertificateDer<'static>>,
+    trusted_certificates: Vec<CertificateDer<'static>>,
     /// The same certificates, as trust anchors.
     roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
@@ -115,7 +111,7 @@ impl AnyHostNameVerifier {
 
     /// Whether this very certificate is in the trusted bundle.
     fn is_trusted(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.trusted.iter().any(|trusted| trusted[..] == certificate[..])
+        self.trusted_certificates.iter().any(|trusted| trusted[..] == certificate[..])
     }
 }
 
@@ -128,7 +124,7 @@ impl ServerCertVerifier for AnyHostNameVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.verify == TlsVerification::Nothing {
+        if self.verification == TlsVerification::Nothing {
             return Ok(ServerCertVerified::assertion());
         }
 

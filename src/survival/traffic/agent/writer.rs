@@ -36,7 +36,7 @@ use tokio::{
 };
 
 /// The consumer group that stream writers create.
-const GROUP: &str = "workers";
+const CONSUMER_GROUP: &str = "workers";
 /// The pause after a write that was not acknowledged. It keeps a writer from hammering a dead port,
 /// and is the precision to which an outage is measured.
 const BACKOFF: Duration = Duration::from_millis(5);
@@ -190,7 +190,7 @@ impl WorkloadWriter {
         round: u64,
     ) -> Result<bool, OutputClosed> {
         let db = place.db;
-        let key = self.key(place, round);
+        let key = self.key_for_round(place, round);
         let value = value::generate(
             &self.plan.template,
             self.plan.seed,
@@ -240,7 +240,7 @@ impl WorkloadWriter {
 
     /// Returns the key to write in this round. If the number of keys is limited, the writer cycles
     /// through its share of them. Otherwise each round has a new key.
-    fn key(&self, place: &Place, round: u64) -> String {
+    fn key_for_round(&self, place: &Place, round: u64) -> String {
         let is_stream = self.is_stream_round(round);
         let is_mixed = self.plan.strings && self.plan.streams;
         let key_limit = match self.plan.keys {
@@ -341,9 +341,9 @@ impl StreamProgress {
     /// delivers three and acknowledges two. So at any time, some entries are pending and some are
     /// not yet delivered.
     fn next_write(&mut self, key: &str, value: Vec<u8>) -> PendingWrite {
-        let group = GROUP.to_owned();
+        let group = CONSUMER_GROUP.to_owned();
         if !self.has_group {
-            let args = to_args(&["XGROUP", "CREATE", key, GROUP, "0", "MKSTREAM"]);
+            let args = to_args(&["XGROUP", "CREATE", key, CONSUMER_GROUP, "0", "MKSTREAM"]);
             return PendingWrite { kind: WriteKind::Group { group }, args };
         }
 
@@ -351,14 +351,23 @@ impl StreamProgress {
         self.step = (step + 1) % STEPS_PER_CYCLE;
         match step {
             DELIVER_STEP => {
-                let command =
-                    ["XREADGROUP", "GROUP", GROUP, "worker", "COUNT", "3", "STREAMS", key, ">"];
+                let command = [
+                    "XREADGROUP",
+                    "GROUP",
+                    CONSUMER_GROUP,
+                    "worker",
+                    "COUNT",
+                    "3",
+                    "STREAMS",
+                    key,
+                    ">",
+                ];
                 let kind = WriteKind::Deliver { group, entries: Vec::new() };
                 PendingWrite { kind, args: to_args(&command) }
             }
             ACKNOWLEDGE_STEP if !self.delivered.is_empty() => {
                 let entries: Vec<EntryId> = self.delivered.drain(..).take(2).collect();
-                let mut args = to_args(&["XACK", key, GROUP]);
+                let mut args = to_args(&["XACK", key, CONSUMER_GROUP]);
                 args.extend(entries.iter().map(|entry| entry.to_string().into_bytes()));
                 PendingWrite { kind: WriteKind::Acknowledge { group, entries }, args }
             }

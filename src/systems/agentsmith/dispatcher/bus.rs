@@ -63,7 +63,7 @@ impl Bus {
             let seconds = i64::try_from(time_to_live.as_secs()).unwrap_or(i64::MAX);
             transaction.expire(&stream, seconds).ignore();
         }
-        transaction.xgroup_create(&stream, &self.settings.group, "0").ignore();
+        transaction.xgroup_create(&stream, &self.settings.consumer_group, "0").ignore();
 
         let mut connection = self.get_or_connect().await?;
         let answer = timeout(REDIS_TIMEOUT, transaction.query_async::<()>(&mut connection)).await;
@@ -76,7 +76,7 @@ impl Bus {
         let mut command = redis::cmd("XREADGROUP");
         command
             .arg("GROUP")
-            .arg(&self.settings.group)
+            .arg(&self.settings.consumer_group)
             .arg("dispatcher")
             .arg("STREAMS")
             .arg(self.stream_key(job_id))

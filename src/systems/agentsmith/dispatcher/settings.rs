@@ -12,7 +12,7 @@ pub(crate) struct DispatcherSettings {
     /// `JOB_STREAM`: the key of a job's stream is this prefix, a colon and the job's id.
     pub(crate) stream_prefix: String,
     /// `JOB_GROUP`: the consumer group of each stream.
-    pub(crate) group: String,
+    pub(crate) consumer_group: String,
     /// `STREAM_TTL_SECONDS`. `None` if it is 0: streams then never expire.
     pub(crate) time_to_live: Option<Duration>,
     /// `RECONNECT`: whether the connection for the jobs' streams is opened again after it has
@@ -31,7 +31,7 @@ impl DispatcherSettings {
         Ok(Self {
             redis_url: env_or_default("REDIS_URL", "redis://redis:6379"),
             stream_prefix: env_or_default("JOB_STREAM", "job"),
-            group: env_or_default("JOB_GROUP", "agents"),
+            consumer_group: env_or_default("JOB_GROUP", "agents"),
             time_to_live: (ttl_seconds > 0).then(|| Duration::from_secs(ttl_seconds)),
             reconnect: bool_variable("RECONNECT")?,
             listen_again: bool_variable("LISTEN_AGAIN")?,

@@ -44,7 +44,7 @@ impl Cache {
     pub(crate) fn new(settings: CacheClientSettings) -> Self {
         Self {
             master: MasterConnection::new(settings.servers.clone()),
-            invalidations: Invalidations::new(settings.invalidation),
+            invalidations: Invalidations::new(settings.invalidates),
             statistics: Statistics::new(settings.metrics.clone()),
             settings,
         }

@@ -18,7 +18,7 @@ pub(crate) struct CacheClientSettings {
     /// Whether and how hits and misses are published.
     pub(crate) metrics: MetricsSettings,
     /// `INVALIDATION`: whether the client deletes changed items from the cache.
-    pub(crate) invalidation: bool,
+    pub(crate) invalidates: bool,
     /// `HTTP_PORT`: the port of the HTTP API.
     pub(crate) http_port: u16,
 }
@@ -103,7 +103,7 @@ impl CacheClientSettings {
             other => bail!("INVALIDATION is {other:?}; it must be never or lasting"),
         };
         let http_port = parse_variable("HTTP_PORT", "8080")?;
-        Ok(Self { servers, defaults, metrics, invalidation, http_port })
+        Ok(Self { servers, defaults, metrics, invalidates: invalidation, http_port })
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct Statistics {
 #[derive(Clone, Copy, Debug, Default)]
 struct PublishedCounts {
     /// The time of publication, since the Unix epoch.
-    at: Duration,
+    published_at: Duration,
     counts: CountsByKind,
 }
 
@@ -59,7 +59,7 @@ impl Statistics {
             tick.tick().await;
             let counts = self.read_counters();
             *self.published.lock().unwrap_or_else(PoisonError::into_inner) =
-                PublishedCounts { at: since_epoch(), counts };
+                PublishedCounts { published_at: since_epoch(), counts };
         }
     }
 
@@ -102,7 +102,7 @@ fn render_metrics(published: &PublishedCounts, by_kind: bool) -> String {
     }
 
     let name = "aikernel_cache_published_timestamp_seconds";
-    write!(text, "# TYPE {name} gauge\n{name} {}\n", published.at.as_secs_f64())
+    write!(text, "# TYPE {name} gauge\n{name} {}\n", published.published_at.as_secs_f64())
         .expect("a string takes what is written to it");
     text
 }
@@ -120,7 +120,7 @@ mod tests {
     fn totals_are_reported_by_kind_where_details_are_wanted() {
         let mut counts = CountsByKind::default();
         counts[ItemKind::Search as usize] = [3, 1];
-        let published = PublishedCounts { at: Duration::from_millis(1500), counts };
+        let published = PublishedCounts { published_at: Duration::from_millis(1500), counts };
         let detailed = render_metrics(&published, true);
         assert!(
             detailed.contains("aikernel_cache_hit_rate 0.75\n")

@@ -35,7 +35,7 @@ struct ChangeObservations {
     hits: u64,
     changes: Vec<VersionChange>,
     /// The longest time from a change to a request that the cache answered with an older version.
-    stale: Duration,
+    longest_staleness: Duration,
 }
 
 /// The change of an item to a new version.
@@ -81,7 +81,8 @@ impl ChangeObservations {
             if is_outdated {
                 change.seen_after = None;
                 if is_hit {
-                    self.stale = self.stale.max(requested_at.saturating_sub(changed_at));
+                    self.longest_staleness =
+                        self.longest_staleness.max(requested_at.saturating_sub(changed_at));
                 }
             } else if change.seen_after.is_none() {
                 change.seen_after = Some(answered_at.saturating_sub(changed_at));
@@ -107,7 +108,7 @@ impl ChangeWatch {
             "reads": observations.reads,
             "hits": observations.hits,
             "latencies_ms": latencies,
-            "stale_ms": observations.stale.as_millis(),
+            "stale_ms": observations.longest_staleness.as_millis(),
         })
     }
 }
@@ -186,7 +187,7 @@ mod tests {
         };
         assert_eq!((latency(4, 10), latency(5, 20), latency(6, 30)), (None, Some(20), Some(20)));
         assert_eq!((latency(4, 40), latency(5, 50)), (None, Some(50)));
-        assert_eq!(seen.stale, Duration::from_millis(40));
+        assert_eq!(seen.longest_staleness, Duration::from_millis(40));
     }
 
     #[test]
@@ -199,6 +200,6 @@ mod tests {
         let after = |seconds| thing.version_start(5) + Duration::from_secs(seconds);
         seen.record_read(thing, 4, true, after(1), after(6));
         seen.record_read(thing, 4, false, after(6), after(7));
-        assert_eq!(seen.stale, Duration::from_secs(1));
+        assert_eq!(seen.longest_staleness, Duration::from_secs(1));
     }
 }

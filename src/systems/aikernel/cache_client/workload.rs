@@ -17,12 +17,12 @@ use tokio::{task::JoinSet, time::interval};
 
 /// The number of resources. Their texts have 100 to 12,800 bytes, and half of them are compressed.
 /// Together they need 1.5 times the memory that the feature file gives Redis.
-const RESOURCES: u64 = 20_000;
+const RESOURCE_COUNT: u64 = 20_000;
 /// The exponent of the Zipf distribution of requests. YCSB, the usual benchmark for key-value
 /// stores, uses the same.
-const SKEW: f64 = 0.99;
+const ZIPF_EXPONENT: f64 = 0.99;
 /// The number of requests of all clients together.
-const REQUESTS: u64 = 30_000;
+const REQUEST_COUNT: u64 = 30_000;
 /// The seed of the pseudo-random sequences.
 const SEED: u64 = 24;
 const TASKS_PER_CLIENT: u64 = 4;
@@ -88,7 +88,7 @@ where
         tasks.spawn(new_task(index));
     }
 
-    let mut tally = WorkloadTally { resources: RESOURCES, ..WorkloadTally::default() };
+    let mut tally = WorkloadTally { resources: RESOURCE_COUNT, ..WorkloadTally::default() };
     for counts in tasks.join_all().await {
         tally.done += counts.succeeded;
         tally.not += counts.failed;
@@ -129,7 +129,7 @@ async fn read_resources(
 ) -> TaskCounts {
     let mut tick = interval(REQUEST_INTERVAL);
     let mut random = pseudo_random(SEED + share.client_index * TASKS_PER_CLIENT + task_index);
-    let request_count = REQUESTS / share.client_count / TASKS_PER_CLIENT;
+    let request_count = REQUEST_COUNT / share.client_count / TASKS_PER_CLIENT;
 
     let mut counts = TaskCounts::default();
     for _ in 0..request_count {
@@ -160,8 +160,8 @@ impl Popularity {
     fn new() -> Self {
         let mut cumulative_weights = Vec::new();
         let mut sum = 0.0;
-        for rank in 1..=RESOURCES {
-            sum += (rank as f64).powf(-SKEW);
+        for rank in 1..=RESOURCE_COUNT {
+            sum += (rank as f64).powf(-ZIPF_EXPONENT);
             cumulative_weights.push(sum);
         }
         Self { cumulative_weights }
@@ -172,7 +172,7 @@ impl Popularity {
         let total_weight = self.cumulative_weights.last().copied().unwrap_or_default();
         let target = to_fraction(random) * total_weight;
         let id = self.cumulative_weights.partition_point(|sum| *sum < target) as u64;
-        id.min(RESOURCES - 1)
+        id.min(RESOURCE_COUNT - 1)
     }
 
     /// Returns the ids of all resources, the least recently used first.

@@ -18,7 +18,7 @@ use crate::{
     plan::mutants::{
         Change, Killer, Mutant,
         change::{
-            CONTAINER, add_object, append_options, claim_becomes_empty_dir, object, push,
+            FIRST_CONTAINER, add_object, append_options, claim_becomes_empty_dir, object, push,
             redis_workload, remove_object, replace_option, set, set_in_redis,
         },
     },
@@ -278,7 +278,7 @@ fn mount_claim_elsewhere(manifests: &mut ManifestSet) -> bool {
 fn mount_empty_dir_below_claim(manifests: &mut ManifestSet) -> bool {
     let mount = json!({ "name": "files", "mountPath": "/data/appendonlydir" });
     let volume = json!({ "name": "files", "emptyDir": {} });
-    push(redis_workload(manifests), &format!("{CONTAINER}/volumeMounts"), mount)
+    push(redis_workload(manifests), &format!("{FIRST_CONTAINER}/volumeMounts"), mount)
         && push(redis_workload(manifests), "/spec/template/spec/volumes", volume)
 }
 

@@ -19,7 +19,7 @@ use crate::{
     plan::mutants::{
         Change, Killer, Mutant,
         change::{
-            CONTAINER, add_variable, claim_becomes_empty_dir, object, redis_workload,
+            FIRST_CONTAINER, add_variable, claim_becomes_empty_dir, object, redis_workload,
             replace_option, replace_text, set,
         },
     },
@@ -189,7 +189,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|manifests| {
             replace_text(
                 redis_workload(manifests),
-                &format!("{CONTAINER}/command/2"),
+                &format!("{FIRST_CONTAINER}/command/2"),
                 "requirepass",
                 "# requirepass",
             )

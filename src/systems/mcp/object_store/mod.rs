@@ -65,7 +65,7 @@ struct ObjectStore {
 
 impl ObjectStore {
     fn respond(&self, request: &Request) -> Response {
-        let account = S3Account { name: &self.user, secret: &self.password };
+        let account = S3Account { access_key_id: &self.user, secret: &self.password };
         if !account.has_signed(request.method(), request.uri(), request.headers()) {
             return error_response(
                 StatusCode::FORBIDDEN,

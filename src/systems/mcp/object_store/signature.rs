@@ -17,7 +17,7 @@ const CONTENT_HASH_HEADER: &str = "x-amz-content-sha256";
 /// The credentials of an S3 account.
 pub(in crate::systems::mcp) struct S3Account<'a> {
     /// The access key id.
-    pub(in crate::systems::mcp) name: &'a str,
+    pub(in crate::systems::mcp) access_key_id: &'a str,
     /// The secret access key.
     pub(in crate::systems::mcp) secret: &'a str,
 }
@@ -63,7 +63,7 @@ impl S3Account<'_> {
         let Some(claimed) = header.and_then(AuthorizationHeader::parse) else { return false };
 
         let expected = self.signature(method, uri, headers, claimed.signed_headers, claimed.scope);
-        claimed.account == self.name && expected.as_deref() == Some(claimed.signature)
+        claimed.account == self.access_key_id && expected.as_deref() == Some(claimed.signature)
     }
 
     /// Adds the headers that sign a request without a body. `now` has the form `20260131T235959Z`.
@@ -84,7 +84,7 @@ impl S3Account<'_> {
             .signature(method, uri, headers, &signed_headers, &scope)
             .ok_or_else(|| anyhow::anyhow!("the request has no host"))?;
 
-        let credential = format!("{ALGORITHM} Credential={}/{scope}", self.name);
+        let credential = format!("{ALGORITHM} Credential={}/{scope}", self.access_key_id);
         let authorization =
             format!("{credential}, SignedHeaders={signed_headers}, Signature={signature}");
         headers.insert("authorization", authorization.parse()?);
@@ -173,7 +173,7 @@ mod tests {
 
     /// The example of the documentation: the account, and two requests with their signatures.
     const EXAMPLE: S3Account<'_> = S3Account {
-        name: "AKIAIOSFODNN7EXAMPLE",
+        access_key_id: "AKIAIOSFODNN7EXAMPLE",
         secret: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
     };
 
@@ -216,7 +216,11 @@ mod tests {
             "another secret"
         );
         assert!(
-            !S3Account { name: "another", ..EXAMPLE }.has_signed(&Method::GET, &uri, &headers),
+            !S3Account { access_key_id: "another", ..EXAMPLE }.has_signed(
+                &Method::GET,
+                &uri,
+                &headers
+            ),
             "another account"
         );
         assert!(!EXAMPLE.has_signed(&Method::GET, &uri, &HeaderMap::new()), "no signature");

@@ -55,7 +55,7 @@ async fn serve_tenants<B: Backend>(name: &str) -> anyhow::Result<()> {
 
 /// Serves MCP at `/mcp` and probes at `/healthz`.
 async fn serve_http(default_port: u16, server: McpHandler) -> anyhow::Result<()> {
-    let port = settings::port(default_port)?;
+    let port = settings::listen_port(default_port)?;
 
     // Clients reach the server by a Service's name or by an IP address, so any host is allowed.
     let config = StreamableHttpServerConfig::default().disable_allowed_hosts();

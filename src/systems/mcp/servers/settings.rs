@@ -27,7 +27,7 @@ pub(crate) struct McpServerSettings {
     /// that the environment can hold tenants, but not in which format.
     pub(crate) tenants: SecretString,
     /// `MISTAKE`: the deliberate bug that is switched on, if any.
-    pub(crate) mistake: Option<InjectedBug>,
+    pub(crate) injected_bug: Option<InjectedBug>,
 }
 
 impl McpServerSettings {
@@ -50,13 +50,13 @@ impl McpServerSettings {
             redis_password: variable("REDIS_PASSWORD").map(SecretString::from),
             redis_ca_certificate: read_ca_certificate()?,
             tenants: variable("TENANTS").unwrap_or_else(|| "[]".into()).into(),
-            mistake: injected_bug,
+            injected_bug,
         })
     }
 }
 
 /// Returns the port to listen on: `MCP_PORT`, or else the default.
-pub(crate) fn port(default: u16) -> anyhow::Result<u16> {
+pub(crate) fn listen_port(default: u16) -> anyhow::Result<u16> {
     number_or("MCP_PORT", default)
 }
 

@@ -73,7 +73,7 @@ pub(crate) struct TenantStore {
     /// [`InjectedBug::GivesUp`].
     never_reconnects: bool,
     /// Whether a connection has ever failed.
-    was_lost: AtomicBool,
+    has_lost_connection: AtomicBool,
 }
 
 impl TenantStore {
@@ -81,11 +81,11 @@ impl TenantStore {
     pub(crate) fn new(settings: &McpServerSettings) -> anyhow::Result<Self> {
         let client = redis_client(settings)?;
 
-        let prefix = match settings.mistake {
+        let prefix = match settings.injected_bug {
             Some(InjectedBug::OtherPrefix) => format!("{}:tenant:", settings.name),
             _ => format!("mcp:{}:tenant:", settings.name),
         };
-        let pattern = match settings.mistake {
+        let pattern = match settings.injected_bug {
             Some(InjectedBug::TakesAllKeys | InjectedBug::StopsAtABadEntry) => "*".to_owned(),
             _ => format!("{prefix}*"),
         };
@@ -95,8 +95,8 @@ impl TenantStore {
             prefix,
             pattern,
             connection: Mutex::default(),
-            never_reconnects: settings.mistake == Some(InjectedBug::GivesUp),
-            was_lost: AtomicBool::new(false),
+            never_reconnects: settings.injected_bug == Some(InjectedBug::GivesUp),
+            has_lost_connection: AtomicBool::new(false),
         })
     }
 
@@ -106,7 +106,7 @@ impl TenantStore {
         if let Some(connection) = cached.as_ref() {
             return Ok(connection.clone());
         }
-        if self.never_reconnects && self.was_lost.load(Ordering::Relaxed) {
+        if self.never_reconnects && self.has_lost_connection.load(Ordering::Relaxed) {
             return Err(TenantStoreError::Unreachable("it was lost once".into()));
         }
 
@@ -114,7 +114,7 @@ impl TenantStore {
             .set_connection_timeout(Some(TIMEOUT))
             .set_response_timeout(Some(TIMEOUT));
         let result = self.client.get_multiplexed_async_connection_with_config(&config).await;
-        self.was_lost.fetch_or(result.is_err(), Ordering::Relaxed);
+        self.has_lost_connection.fetch_or(result.is_err(), Ordering::Relaxed);
 
         let connection = result?;
         *cached = Some(connection.clone());
@@ -127,7 +127,7 @@ impl TenantStore {
         let reply = command.query_async(&mut connection).await.map_err(TenantStoreError::from);
         if let Err(TenantStoreError::Unreachable(_)) = reply {
             *self.connection.lock().await = None;
-            self.was_lost.store(true, Ordering::Relaxed);
+            self.has_lost_connection.store(true, Ordering::Relaxed);
         }
         reply
     }

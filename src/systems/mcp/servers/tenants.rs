@@ -31,9 +31,9 @@ const MAX_ID_BYTES: usize = 255;
 pub(crate) struct Tenants<B: Backend> {
     store: TenantStore,
     /// The deliberate bug that is switched on, if any.
-    mistake: Option<InjectedBug>,
+    injected_bug: Option<InjectedBug>,
     /// The tenants that the variable `TENANTS` defines, by id.
-    environment: BTreeMap<String, B::Parameters>,
+    from_environment: BTreeMap<String, B::Parameters>,
     /// The tenants in memory, by id.
     loaded: RwLock<BTreeMap<String, LoadedTenant<B>>>,
     pending: Mutex<PendingSync>,
@@ -63,7 +63,7 @@ impl<B: Backend> Tenants<B> {
             serde_json::from_str(settings.tenants.expose_secret()).map_err(|error| {
                 anyhow!("TENANTS is no list of tenants: see column {}", error.column())
             })?;
-        if settings.mistake == Some(InjectedBug::IgnoresEnvironment) {
+        if settings.injected_bug == Some(InjectedBug::IgnoresEnvironment) {
             tenants_in_variable.clear();
         }
         let environment = tenants_in_variable
@@ -73,8 +73,8 @@ impl<B: Backend> Tenants<B> {
 
         Ok(Self {
             store: TenantStore::new(settings)?,
-            mistake: settings.mistake,
-            environment,
+            injected_bug: settings.injected_bug,
+            from_environment: environment,
             loaded: RwLock::default(),
             pending: Mutex::default(),
             registration_lock: tokio::sync::Mutex::default(),
@@ -84,14 +84,14 @@ impl<B: Backend> Tenants<B> {
     /// Loads all tenants: first those in Redis, then those in the environment, which override them.
     pub(crate) async fn load_at_start(&self) {
         let skips_redis =
-            matches!(self.mistake, Some(InjectedBug::Forgets | InjectedBug::LoadsLazily));
+            matches!(self.injected_bug, Some(InjectedBug::Forgets | InjectedBug::LoadsLazily));
         if !skips_redis && let Err(error) = self.load_from_redis().await {
             warn(&json!({ "tenants": "not loaded from Redis", "reason": error.to_string() }));
             self.pending().needs_load = true;
         }
 
-        let redis_wins = self.mistake == Some(InjectedBug::EnvironmentLoses);
-        for (id, parameters) in &self.environment {
+        let redis_wins = self.injected_bug == Some(InjectedBug::EnvironmentLoses);
+        for (id, parameters) in &self.from_environment {
             if redis_wins && self.is_loaded(id) {
                 continue;
             }
@@ -150,7 +150,7 @@ impl<B: Backend> Tenants<B> {
                 }
                 Err(error) => {
                     warn(&json!({ "tenant": id, "unreadable": format!("{error:#}") }));
-                    if self.mistake == Some(InjectedBug::StopsAtABadEntry) {
+                    if self.injected_bug == Some(InjectedBug::StopsAtABadEntry) {
                         return Ok(());
                     }
                 }
@@ -170,7 +170,7 @@ impl<B: Backend> Tenants<B> {
             ),
         };
 
-        let accepts_any_key = self.mistake == Some(InjectedBug::TakesAllKeys);
+        let accepts_any_key = self.injected_bug == Some(InjectedBug::TakesAllKeys);
         if B::tenant(&parameters) != id && !accepts_any_key {
             bail!("the key holds another tenant, {}", B::tenant(&parameters));
         }
@@ -180,7 +180,7 @@ impl<B: Backend> Tenants<B> {
     /// Returns the JSON to store in Redis for a tenant.
     fn to_json(&self, parameters: &B::Parameters) -> SecretString {
         let mut value = serde_json::to_value(parameters).unwrap_or_default();
-        if self.mistake == Some(InjectedBug::DropsAParameter)
+        if self.injected_bug == Some(InjectedBug::DropsAParameter)
             && let Value::Object(fields) = &mut value
         {
             let last_name = fields.keys().next_back().cloned();
@@ -215,7 +215,7 @@ impl<B: Backend> Tenants<B> {
         let _guard = self.registration_lock.lock().await;
         let pool = B::open(&parameters)?;
         let json_text = self.to_json(&parameters);
-        let saves_before_backend_answers = self.mistake == Some(InjectedBug::AsksNoDatabase);
+        let saves_before_backend_answers = self.injected_bug == Some(InjectedBug::AsksNoDatabase);
         if saves_before_backend_answers {
             self.store.save(&id, &json_text).await.map_err(|error| anyhow!("{error}"))?;
         }
@@ -226,7 +226,7 @@ impl<B: Backend> Tenants<B> {
         })?;
         let previous = self.loaded_mut().insert(id.clone(), LoadedTenant { parameters, pool });
 
-        let ignores_refusals = self.mistake == Some(InjectedBug::BelievesInRedis);
+        let ignores_refusals = self.injected_bug == Some(InjectedBug::BelievesInRedis);
         match self.store.save(&id, &json_text).await {
             Err(error @ TenantStoreError::Unreachable(_)) => {
                 let warning =
@@ -269,7 +269,7 @@ impl<B: Backend> Tenants<B> {
         let mut from_redis = None;
         let mut error_suffix = String::new();
         let skips_redis =
-            matches!(self.mistake, Some(InjectedBug::Forgets | InjectedBug::LooksNoFurther));
+            matches!(self.injected_bug, Some(InjectedBug::Forgets | InjectedBug::LooksNoFurther));
         if !skips_redis {
             match self.store.load(id).await {
                 Ok(Some(json_text)) => {
@@ -284,13 +284,13 @@ impl<B: Backend> Tenants<B> {
         }
 
         // Another request may have registered the tenant in the meantime.
-        if let Some(parameters) = from_redis.or_else(|| self.environment.get(id).cloned())
+        if let Some(parameters) = from_redis.or_else(|| self.from_environment.get(id).cloned())
             && !self.is_loaded(id)
         {
             self.add_to_memory(id, parameters);
         }
 
-        let uses_other_tenant = self.mistake == Some(InjectedBug::FallsBack);
+        let uses_other_tenant = self.injected_bug == Some(InjectedBug::FallsBack);
         if uses_other_tenant
             && !self.is_loaded(id)
             && let Some(other) = self.loaded().values().next()

@@ -5,7 +5,7 @@
 //! cannot pass if it is not met. `Failure::absent` skips the check, because the manifests lack what
 //! the guarantee is about. A `Place` is a location in a file.
 
-use super::tenants::missing_server;
+use super::tenants::missing_server_failure;
 use crate::{
     manifest::{ManifestSet, ObjectKey, Place, Workload},
     scenario::steps::{
@@ -44,7 +44,7 @@ fn is_mcp_server(server: &ConfiguredServer) -> bool {
 /// database number.
 #[then("the servers use these databases")]
 async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> StepResult {
-    world.stage.needs_real_databases()?;
+    world.stage.require_known_database_numbers()?;
     let servers = world.stage.configured_servers()?;
 
     let mut failures = Vec::new();
@@ -58,7 +58,7 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
         let set = world.stage.set()?;
         let Some(server) = servers.iter().find(|server| server.ports.contains(&port)) else {
             // Keep going: a wrong setting of another server matters more than this missing server.
-            let failure = missing_server(&set, port);
+            let failure = missing_server_failure(&set, port);
             failures.push(failure.fixed_by(format!("Give the server a Service on port {port}.")));
             continue;
         };
@@ -225,7 +225,7 @@ fn database_or_default(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u6
 /// environment.
 #[when("each server's tenants are written to the database that it is configured for")]
 async fn each_server_s_tenants_are_written(world: &mut World) -> StepResult {
-    world.stage.needs_real_databases()?;
+    world.stage.require_known_database_numbers()?;
     let mut servers = world.stage.configured_servers()?;
     servers.retain(|server| server.database.is_some());
     if servers.len() < 2 {

@@ -6,4 +6,4 @@ mod tables;
 mod template;
 mod tenants;
 
-pub(super) use template::TEMPLATE;
+pub(super) use template::TEMPLATE_PATH;

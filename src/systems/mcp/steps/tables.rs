@@ -17,9 +17,9 @@ use cucumber::{gherkin, then};
 use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
 /// The heading of the column with database numbers, as scenarios write it.
-const DATABASE: &str = "Redis DB";
+const DATABASE_HEADING: &str = "Redis DB";
 /// The heading of the column with ports, as scenarios write it.
-const PORT: &str = "Port";
+const PORT_HEADING: &str = "Port";
 
 /// The numbers in a cell that may be database numbers.
 const DATABASE_NUMBERS: Range<u64> = 0..80;
@@ -45,8 +45,8 @@ fn has_word(text: &str, wanted: &[&str]) -> bool {
 /// under other headings too.
 fn find_column(table: &Table, heading: &str) -> Option<usize> {
     let (keywords, range): (&[&str], Range<u64>) = match heading {
-        DATABASE => (&["db", "database"], DATABASE_NUMBERS),
-        PORT => (&["port"], PORT_NUMBERS),
+        DATABASE_HEADING => (&["db", "database"], DATABASE_NUMBERS),
+        PORT_HEADING => (&["port"], PORT_NUMBERS),
         _ => return table.header.iter().position(|cell| words(cell) == words(heading)),
     };
     if let Some(exact) = table.column(heading) {
@@ -115,18 +115,20 @@ impl ExpectedTable<'_> {
     /// Returns the page's table that has the most expected columns, and then the most expected
     /// rows. The first wins a tie.
     fn best_match<'page>(&self, page: &'page Document) -> Option<&'page Table> {
-        page.tables.iter().filter(|table| self.could_be(table)).min_by_key(|table| {
+        page.tables.iter().filter(|table| self.resembles(table)).min_by_key(|table| {
             (self.missing_columns(table).len(), Reverse(self.count_rows(table)))
         })
     }
 
     /// Whether the table is similar enough to be the expected one.
-    fn could_be(&self, table: &Table) -> bool {
+    fn resembles(&self, table: &Table) -> bool {
         // A page about database numbers need not list ports. So the port is optional if the step
         // expects another column besides the names and the port.
         let port_is_optional = self.header.len() > 2;
-        let has_columns =
-            self.missing_columns(table).iter().all(|heading| port_is_optional && heading == PORT);
+        let has_columns = self
+            .missing_columns(table)
+            .iter()
+            .all(|heading| port_is_optional && heading == PORT_HEADING);
         let has_names = self.count_rows(table) > 0 || table.column(self.name_heading()).is_some();
         has_columns && has_names
     }
@@ -148,7 +150,7 @@ impl ExpectedTable<'_> {
     fn missing_row(&self, table: &Table, cells: &[String]) -> Option<Failure> {
         // A page about database numbers need not list a server without a database.
         let mut columns = self.header.iter().zip(cells);
-        if columns.any(|(heading, cell)| heading == DATABASE && number_in(cell).is_none()) {
+        if columns.any(|(heading, cell)| heading == DATABASE_HEADING && number_in(cell).is_none()) {
             return None;
         }
 
@@ -166,7 +168,7 @@ impl ExpectedTable<'_> {
             let actual = row.cell(column);
 
             let is_same = match heading.as_str() {
-                DATABASE | PORT => number_in(actual) == number_in(expected),
+                DATABASE_HEADING | PORT_HEADING => number_in(actual) == number_in(expected),
                 _ => actual == expected,
             };
             if !is_same {
@@ -235,12 +237,14 @@ fn compare(page: &Document, step_table: &[Vec<String>]) -> StepResult<Vec<String
 
 /// Finds the line in which the page states the next available database. Returns the database number
 /// and the line number.
-fn stated_next(text: &str) -> Option<(u64, u64)> {
-    text.lines().zip(1..).find_map(|(line, line_number)| Some((next_in_line(line)?, line_number)))
+fn stated_next_database(text: &str) -> Option<(u64, u64)> {
+    text.lines()
+        .zip(1..)
+        .find_map(|(line, line_number)| Some((next_database_in_line(line)?, line_number)))
 }
 
 /// Returns the number in a line such as "The next free database is 4."
-fn next_in_line(line: &str) -> Option<u64> {
+fn next_database_in_line(line: &str) -> Option<u64> {
     const FREE: [&str; 3] = ["available", "free", "unused"];
     const FILLERS: [&str; 7] = ["redis", "db", "database", "number", "index", "is", "currently"];
 
@@ -267,12 +271,12 @@ struct NextDatabase {
 /// none, it is the number after the highest in the table. Fails if a server or a row of the table
 /// already has that number.
 async fn next_database(world: &mut World, file_name: &str) -> StepResult<NextDatabase> {
-    let (path, text) = world.stage.tree_file(file_name).await?;
+    let (path, text) = world.stage.read_system_file(file_name).await?;
     let page = Document::parse(&text, &path);
-    let table = page.tables.iter().find(|table| find_column(table, DATABASE).is_some());
+    let table = page.tables.iter().find(|table| find_column(table, DATABASE_HEADING).is_some());
     let assigned = table.map(assigned_databases).unwrap_or_default();
 
-    let next = if let Some((number, line)) = stated_next(&text) {
+    let next = if let Some((number, line)) = stated_next_database(&text) {
         NextDatabase { number, place: Place { line, ..Place::of_file(&path) } }
     } else if let Some(table) = table {
         let number = assigned.iter().max().map_or(0, |highest| highest + 1);
@@ -295,7 +299,7 @@ async fn next_database(world: &mut World, file_name: &str) -> StepResult<NextDat
 
 /// Returns the database numbers in the table, without those that are only reserved.
 fn assigned_databases(table: &Table) -> Vec<u64> {
-    let Some(column) = find_column(table, DATABASE) else { return Vec::new() };
+    let Some(column) = find_column(table, DATABASE_HEADING) else { return Vec::new() };
     table
         .rows
         .iter()
@@ -308,7 +312,7 @@ fn assigned_databases(table: &Table) -> Vec<u64> {
 /// step.
 #[then(expr = "the table in {string} reads")]
 async fn the_table_reads(world: &mut World, step: &gherkin::Step, file_name: String) -> StepResult {
-    let (path, text) = world.stage.tree_file(&file_name).await?;
+    let (path, text) = world.stage.read_system_file(&file_name).await?;
     let page = Document::parse(&text, &path);
     let missing_columns = compare(&page, &table_rows(step)?)?;
     for heading in missing_columns {
@@ -342,7 +346,7 @@ async fn the_next_available_is(world: &mut World, file_name: String, expected: u
 /// server.
 #[then(expr = "the table in {string} matches the manifests of each server")]
 async fn the_table_matches_the_manifests(world: &mut World, file_name: String) -> StepResult {
-    let (path, text) = world.stage.tree_file(&file_name).await?;
+    let (path, text) = world.stage.read_system_file(&file_name).await?;
     let page = Document::parse(&text, &path);
     let Some(server_table) = page.tables.iter().find_map(ServerTable::from_table) else {
         let reason = format!("{} has no table with database numbers and ports", path.display());
@@ -398,8 +402,8 @@ impl<'a> ServerTable<'a> {
     fn from_table(table: &'a Table) -> Option<Self> {
         Some(Self {
             table,
-            database_column: find_column(table, DATABASE)?,
-            port_column: find_column(table, PORT)?,
+            database_column: find_column(table, DATABASE_HEADING)?,
+            port_column: find_column(table, PORT_HEADING)?,
         })
     }
 
@@ -436,8 +440,11 @@ mod tests {
         #[case] page: &str,
         #[case] expected: Result<usize, (bool, &str)>,
     ) {
-        let table =
-            [["Server", DATABASE, PORT], ["minio", "1", "8002"], ["calculator", "N/A", "8000"]];
+        let table = [
+            ["Server", DATABASE_HEADING, PORT_HEADING],
+            ["minio", "1", "8002"],
+            ["calculator", "N/A", "8000"],
+        ];
         let page = Document::parse(page, std::path::Path::new("a.md"));
         match (compare(&page, &table.map(|row| row.map(str::to_owned).to_vec())), expected) {
             (Ok(lacking), Ok(count)) => assert_eq!(lacking.len(), count),
@@ -460,6 +467,6 @@ mod tests {
         #[case] text: &str,
         #[case] expected: Option<u64>,
     ) {
-        assert_eq!(stated_next(text).map(|(next, _)| next), expected);
+        assert_eq!(stated_next_database(text).map(|(next, _)| next), expected);
     }
 }

@@ -16,7 +16,7 @@ use serde_json::json;
 use std::{path::Path, sync::Arc};
 
 /// The path of the manifest template for a new server.
-pub(in crate::systems::mcp) const TEMPLATE: &str = "template/k8s/deployment.yaml";
+pub(in crate::systems::mcp) const TEMPLATE_PATH: &str = "template/k8s/deployment.yaml";
 
 /// The highest database and port that the document assigns. A new server gets higher ones.
 const LAST_DOCUMENTED_DATABASE: u64 = 2;
@@ -109,7 +109,7 @@ declare!(a_server_is_added_from_the_template: MayAddPods, MayAddObjects);
 /// applies it. No file is changed.
 #[when(expr = "the server {string} is added from the template")]
 async fn a_server_is_added_from_the_template(world: &mut World, name: String) -> StepResult {
-    let (path, template) = world.stage.tree_file(TEMPLATE).await?;
+    let (path, template) = world.stage.read_system_file(TEMPLATE_PATH).await?;
     let servers = world.stage.configured_servers()?;
     let namespace = world.stage.redis()?.workload.namespace;
 
@@ -127,7 +127,7 @@ async fn a_server_is_added_from_the_template(world: &mut World, name: String) ->
     }
 
     // From now on, the scenario's manifests are those that the user wrote and the new objects.
-    let mut set = world.stage.written()?.as_ref().clone();
+    let mut set = world.stage.written_manifests()?.as_ref().clone();
     set.objects.extend(added.objects.iter().cloned());
     world.stage.adopt_set(Arc::new(set)).await?;
 
@@ -220,7 +220,7 @@ async fn apply_without_pods(
     }
 
     let applied = world.stage.target().await?.apply(&objects).await?;
-    world.stage.also_applied(&applied);
+    world.stage.record_also_applied(&applied);
     Ok(())
 }
 

@@ -22,7 +22,7 @@ use std::{
 use tar::{Builder, EntryType};
 
 /// The folder for an image's programs. A program's name may lead out of it with `..`.
-const BIN: &str = "/usr/local/bin";
+const BIN_FOLDER: &str = "/usr/local/bin";
 /// The path of BusyBox, to which all of its tools link.
 const BUSYBOX: &str = "/bin/busybox";
 /// The path of the program that several images have in common.
@@ -61,7 +61,9 @@ impl Layer {
 
         let mut scripts_with_interpreter = Vec::new();
         for (name, source) in &image.programs {
-            if let Some(interpreter) = layer.add_program(&Path::new(BIN).join(name), source)? {
+            if let Some(interpreter) =
+                layer.add_program(&Path::new(BIN_FOLDER).join(name), source)?
+            {
                 scripts_with_interpreter.push((source, interpreter));
             }
         }
@@ -121,7 +123,7 @@ impl Layer {
             self.insert(path, LayerEntry::File(content.clone(), (*mode, *uid, *gid)));
         }
 
-        for (name, content) in skeleton::ETC {
+        for (name, content) in skeleton::ETC_FILES {
             let path = Path::new("/etc").join(name);
             self.insert_if_absent(&path, LayerEntry::File(content.into(), DEFAULT_FILE));
         }

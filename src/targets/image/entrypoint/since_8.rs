@@ -31,7 +31,7 @@ const GROUP_SHIFT: u32 = 3;
 const CAP_SETGID: u64 = 1 << 6;
 const CAP_SETUID: u64 = 1 << 7;
 
-const REMEDY: &str = "Use SKIP_FIX_PERMS=1 to skip permission changes.";
+const SKIP_FIX_HINT: &str = "Use SKIP_FIX_PERMS=1 to skip permission changes.";
 
 /// Gives the user `redis` the access to the server's files that it lacks. Returns whether the
 /// server must then run as `redis`.
@@ -94,7 +94,7 @@ fn fix_data_permissions(folder: &Path, group: u32) -> io::Result<()> {
     if let Some(unknown) = entries.iter().find(|path| !is_redis_data(path)) {
         println!(
             "Notice: Unknown file '{}' found in data dir. Permissions will not be modified. \
-             {REMEDY}",
+             {SKIP_FIX_HINT}",
             unknown.display()
         );
         return Ok(());
@@ -130,7 +130,7 @@ fn fix_config_permissions(file: &Path, group: u32, needed_bits: u32) -> io::Resu
     let entries = list_folder(folder)?;
     if let Some(unknown) = entries.iter().find(|path| path.file_name() != file.file_name()) {
         println!(
-            "Notice: Unknown file '{}' found in '{}'. Permissions will not be modified. {REMEDY}",
+            "Notice: Unknown file '{}' found in '{}'. Permissions will not be modified. {SKIP_FIX_HINT}",
             unknown.display(),
             folder.display()
         );
@@ -155,7 +155,7 @@ fn grant_access(path: &Path, group: u32, needed_bits: u32) -> io::Result<()> {
 
     if let Err(error) = chown(path, Some(REDIS_UID), None) {
         println!(
-            "Warning: cannot change owner to 'redis' for '{}': {error}. {REMEDY}",
+            "Warning: cannot change owner to 'redis' for '{}': {error}. {SKIP_FIX_HINT}",
             path.display()
         );
     }
@@ -163,7 +163,7 @@ fn grant_access(path: &Path, group: u32, needed_bits: u32) -> io::Result<()> {
     let added_bits = if metadata.is_dir() { needed_bits | ENTER } else { needed_bits };
     let mode = (metadata.mode() & 0o7777) | (added_bits << OWNER_SHIFT);
     if let Err(error) = fs::set_permissions(path, Permissions::from_mode(mode)) {
-        println!("Warning: cannot change mode for '{}': {error}. {REMEDY}", path.display());
+        println!("Warning: cannot change mode for '{}': {error}. {SKIP_FIX_HINT}", path.display());
     }
     Ok(())
 }

@@ -64,14 +64,15 @@ const RENAMED_KINDS: &[&str] = &[
 
 /// Translates the names of one scenario on a shared cluster.
 ///
-/// [`NameTranslator::incoming`] reverses [`NameTranslator::outgoing`], unless the original object
-/// already uses the scenario's cluster names or labels. An empty map of labels counts as no labels.
+/// [`NameTranslator::to_manifest_names`] reverses [`NameTranslator::to_cluster_names`], unless the
+/// original object already uses the scenario's cluster names or labels. An empty map of labels
+/// counts as no labels.
 #[derive(Debug)]
 pub(super) struct NameTranslator {
     /// Makes this scenario's names unique, for example `121f-7`.
     suffix: String,
     /// The run's ID, which is the value of [`RUN_LABEL`].
-    run: String,
+    run_id: String,
     table: RwLock<NameTable>,
     /// The namespace of `--namespace`, which holds all namespaced objects of the scenario.
     fixed_namespace: Option<String>,
@@ -92,7 +93,7 @@ impl NameTranslator {
         let short_run_id = run_id.rsplit('-').next().unwrap_or(run_id);
         Self {
             suffix: format!("{short_run_id}-{number}"),
-            run: run_id.to_owned(),
+            run_id: run_id.to_owned(),
             table: RwLock::default(),
             fixed_namespace: None,
         }
@@ -107,7 +108,7 @@ impl NameTranslator {
     /// Returns the run label and the scenario label with their values. They identify the scenario's
     /// objects on the cluster; see [`RUN_LABEL`].
     pub(super) fn labels(&self) -> [(&'static str, &str); 2] {
-        [(RUN_LABEL, &self.run), (SCENARIO_LABEL, &self.suffix)]
+        [(RUN_LABEL, &self.run_id), (SCENARIO_LABEL, &self.suffix)]
     }
 
     /// Returns the name of a namespace on the cluster. A valid DNS label stays valid, and distinct
@@ -147,7 +148,7 @@ impl NameTranslator {
 
     /// Translates an object of the manifests for the cluster. The object must have a `kind`, and
     /// `namespaced` is the scope that the API server reports for that kind.
-    pub(super) fn outgoing(&self, mut object: Value, namespaced: bool) -> Outgoing {
+    pub(super) fn to_cluster_names(&self, mut object: Value, namespaced: bool) -> Outgoing {
         let key = key(&object);
         if !namespaced {
             // Objects of an unknown kind were assumed to be namespaced when the manifests were
@@ -174,7 +175,7 @@ impl NameTranslator {
 
     /// Translates a live object back to the names in the manifests, including the messages of
     /// events and conditions. The object must have a `kind`.
-    pub(super) fn incoming(&self, mut object: Value) -> Value {
+    pub(super) fn to_manifest_names(&self, mut object: Value) -> Value {
         let mut key = key(&object);
         let table = self.table();
         if let Some(namespace) = table.name(NameDirection::ToManifest, NAMESPACE, &key.namespace) {

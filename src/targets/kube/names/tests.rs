@@ -57,8 +57,8 @@ fn with(mut object: Value, pointer: &str, value: Value) -> Value {
 
 /// What becomes of an object on its way out, which must be undone on its way back.
 fn sent(names: &NameTranslator, object: &Value) -> Outgoing {
-    let outgoing = names.outgoing(object.clone(), is_namespaced(object));
-    assert_eq!(&names.incoming(outgoing.object.clone()), object, "not as it was");
+    let outgoing = names.to_cluster_names(object.clone(), is_namespaced(object));
+    assert_eq!(&names.to_manifest_names(outgoing.object.clone()), object, "not as it was");
     outgoing
 }
 
@@ -173,12 +173,12 @@ fn a_kind_that_only_the_server_knows_to_live_in_no_namespace_bears_the_labels() 
     let claimed = object("Widget", "shop", "w");
     names.declare(&claimed, false);
     assert_eq!(manifest_namespace(&names, "shop-121f-7"), None);
-    let out = names.outgoing(claimed, false).object;
+    let out = names.to_cluster_names(claimed, false).object;
     assert_eq!(
         out["metadata"],
         json!({ "name": "w", "labels": { RUN_LABEL: RUN, SCENARIO_LABEL: "121f-7" } })
     );
-    assert_eq!(names.incoming(out), object("Widget", "", "w"));
+    assert_eq!(names.to_manifest_names(out), object("Widget", "", "w"));
 }
 
 #[test]
@@ -512,7 +512,10 @@ fn namespaces_and_what_lives_in_none_bear_the_run_and_nothing_else_does() {
     assert_eq!(sent(&names, &namespace).object["metadata"]["labels"][METADATA_NAME], "mcp-121f-7");
     // As an API server gives back what was sent without labels, and what was sent with none.
     let none = with(object("Namespace", "", "mcp"), "/metadata/labels", json!({}));
-    assert_eq!(names.incoming(names.outgoing(none, false).object), object("Namespace", "", "mcp"));
+    assert_eq!(
+        names.to_manifest_names(names.to_cluster_names(none, false).object),
+        object("Namespace", "", "mcp")
+    );
 }
 
 #[test]
@@ -525,7 +528,8 @@ fn a_scenario_sees_what_it_has_and_what_is_the_clusters() {
             object("CustomResourceDefinition", "", "caches.example.com"),
         ],
     );
-    let theirs = |kind: &str, name: &str| others.outgoing(object(kind, "", name), false).object;
+    let theirs =
+        |kind: &str, name: &str| others.to_cluster_names(object(kind, "", name), false).object;
     let names = names();
     assert!(!names.is_visible(&theirs("StorageClass", "fast-ssd")));
     assert!(
@@ -575,7 +579,7 @@ fn events_speak_the_manifests_names() {
     };
     let names = names();
     assert_eq!(
-        names.incoming(event("mcp-121f-7", "fast.ssd-121f-7", said)),
+        names.to_manifest_names(event("mcp-121f-7", "fast.ssd-121f-7", said)),
         event("mcp", "fast.ssd", meant)
     );
     sent(&names, &event("mcp", "fast.ssd", meant));
@@ -596,9 +600,9 @@ fn conditions_and_states_speak_the_manifests_names() {
         with(object("Pod", namespace, "redis"), "/status", status)
     };
     let names = names();
-    assert_eq!(names.incoming(pod("mcp-121f-7")), pod("mcp"));
+    assert_eq!(names.to_manifest_names(pod("mcp-121f-7")), pod("mcp"));
     let others = object("Pod", "kube-system", "dns");
-    assert_eq!(names.incoming(others.clone()), others);
+    assert_eq!(names.to_manifest_names(others.clone()), others);
 }
 
 #[test]
@@ -616,7 +620,7 @@ fn an_odd_object_does_no_harm() {
         json!({ "kind": "ConfigMap", "metadata": { "name": "a", "namespace": "" }, "data": null }),
         json!({ "kind": "NetworkPolicy", "spec": { "ingress": [{ "from": [{ "namespaceSelector": selector }, 1] }, null], "egress": {} } }),
     ] {
-        names.incoming(names.outgoing(odd.clone(), is_namespaced(&odd)).object);
+        names.to_manifest_names(names.to_cluster_names(odd.clone(), is_namespaced(&odd)).object);
         if odd["kind"] != "Namespace" {
             sent(&names, &odd);
         }

@@ -12,7 +12,7 @@ use crate::{
         image::PAUSE,
         kube::{
             cluster::{Cluster, EnforcementCheck},
-            error::{broken, is_blocked_by_budget},
+            error::{cluster_failure, is_blocked_by_budget},
         },
     },
 };
@@ -20,16 +20,16 @@ use serde_json::{Value, json};
 
 impl Cluster {
     /// Returns whether the cluster enforces PodDisruptionBudgets. The probe runs once per run.
-    pub(in crate::targets::kube) async fn budgets(&self) -> EnforcementCheck {
+    pub(in crate::targets::kube) async fn check_disruption_budgets(&self) -> EnforcementCheck {
         self.budgets
-            .get_or_init(|| async { self.try_budget().await.map_err(failure_message) })
+            .get_or_init(|| async { self.probe_budget().await.map_err(failure_message) })
             .await
             .clone()
     }
 
     /// Runs the probe. The outer error means that the probe itself failed, and the inner one that
     /// the budget was not enforced.
-    async fn try_budget(&self) -> Result<ProbeVerdict, TargetError> {
+    async fn probe_budget(&self) -> Result<ProbeVerdict, TargetError> {
         // With the argument `PAUSE`, the pod only waits until it is stopped.
         let canary = self.start_canary("redis-conformance-kept", &[PAUSE]).await?;
         let budget = json!({
@@ -68,7 +68,7 @@ fn judge(eviction: kube::Result<()>) -> Result<ProbeVerdict, TargetError> {
     match eviction {
         Ok(()) => Ok(Err("a pod may be evicted that a budget keeps".into())),
         Err(kube::Error::Api(status)) if is_blocked_by_budget(&status) => Ok(Ok(())),
-        Err(error) => Err(broken("asking for the eviction of a pod of ours", error)),
+        Err(error) => Err(cluster_failure("asking for the eviction of a pod of ours", error)),
     }
 }
 

@@ -12,7 +12,7 @@ mod policies;
 
 use super::{
     cluster::{Cluster, EnforcementCheck, ProbeResults},
-    error::broken,
+    error::cluster_failure,
     helper_pod::{
         HelperPod, NOBODY_UID, POD_START_TIMEOUT, image_pull_error, restricted_pod,
         scheduler_message,
@@ -48,7 +48,8 @@ fn failure_message(error: TargetError) -> String {
 
 /// Returns the verdict of a cached probe, or an error if the probe itself failed.
 pub(super) fn probe_verdict(outcome: EnforcementCheck) -> Result<ProbeVerdict, TargetError> {
-    outcome.map_err(|reason| broken("trying what the cluster carries out", anyhow!(reason)))
+    outcome
+        .map_err(|reason| cluster_failure("trying what the cluster carries out", anyhow!(reason)))
 }
 
 /// Returns a note for the user about an applied object that depends on the probed feature, or
@@ -90,8 +91,8 @@ fn poll_exit(pod: &Value) -> Look<(String, i32)> {
 impl Cluster {
     /// Returns whether the cluster enforces memory limits and `runAsUser`. If the probe fails or is
     /// cancelled, the next call tries again.
-    pub(super) async fn probed(&self) -> Result<ProbeResults, TargetError> {
-        self.probed.get_or_try_init(|| self.run_probe_pod()).await.cloned()
+    pub(super) async fn probe_results(&self) -> Result<ProbeResults, TargetError> {
+        self.probe_results.get_or_try_init(|| self.run_probe_pod()).await.cloned()
     }
 
     /// Starts a canary and waits until it is ready. `arguments` are its hidden subcommand and the
@@ -120,7 +121,7 @@ impl Cluster {
             .await;
         let error = match readiness {
             Ok(Ok(())) => return Ok(pod),
-            Ok(Err(reason)) => broken(format!("running pod {name}"), anyhow!(reason)),
+            Ok(Err(reason)) => cluster_failure(format!("running pod {name}"), anyhow!(reason)),
             Err(error) => error,
         };
         pod.delete().await;
@@ -193,8 +194,10 @@ mod tests {
             enforcement_remark(ignored).as_deref(),
             Some("accepted, but this cluster does not enforce it: they get through")
         );
-        let unclear: EnforcementCheck =
-            Err(failure_message(broken("making a pod", anyhow::anyhow!("exceeded quota"))));
+        let unclear: EnforcementCheck = Err(failure_message(cluster_failure(
+            "making a pod",
+            anyhow::anyhow!("exceeded quota"),
+        )));
         assert!(
             probe_verdict(unclear.clone()).is_err()
                 && enforcement_remark(unclear)

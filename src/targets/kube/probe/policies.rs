@@ -13,7 +13,7 @@ use crate::{
         image::{GREETED, GREETER, GREETER_PORT, VISITOR},
         kube::{
             cluster::{Cluster, EnforcementCheck},
-            error::broken,
+            error::cluster_failure,
             helper_pod::{HelperPod, POD_START_TIMEOUT},
         },
     },
@@ -33,23 +33,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Cluster {
     /// Returns whether the cluster enforces NetworkPolicies. The probe runs once per run.
-    pub(in crate::targets::kube) async fn policies(&self) -> EnforcementCheck {
+    pub(in crate::targets::kube) async fn check_network_policies(&self) -> EnforcementCheck {
         self.policies
-            .get_or_init(|| async { self.try_policy().await.map_err(failure_message) })
+            .get_or_init(|| async { self.probe_policy().await.map_err(failure_message) })
             .await
             .clone()
     }
 
     /// Runs the probe. The outer error means that the probe itself failed, and the inner one that
     /// the policy was not enforced.
-    async fn try_policy(&self) -> Result<ProbeVerdict, TargetError> {
+    async fn probe_policy(&self) -> Result<ProbeVerdict, TargetError> {
         let greeter = self.start_canary("redis-conformance-greeter", &[GREETER]).await?;
-        let verdict = self.try_policy_on(&greeter).await;
+        let verdict = self.probe_policy_on(&greeter).await;
         greeter.delete().await;
         verdict
     }
 
-    async fn try_policy_on(&self, greeter: &HelperPod<'_>) -> Result<ProbeVerdict, TargetError> {
+    async fn probe_policy_on(&self, greeter: &HelperPod<'_>) -> Result<ProbeVerdict, TargetError> {
         let address = greeter
             .wait_until(POD_START_TIMEOUT, "a pod of ours to have an address", poll_greeter_address)
             .await?;
@@ -113,7 +113,7 @@ async fn deny_ingress_and_observe(
             super::poll_canary_ready,
         )
         .await?
-        .map_err(|reason| broken("trying a policy", anyhow::anyhow!(reason)))?;
+        .map_err(|reason| cluster_failure("trying a policy", anyhow::anyhow!(reason)))?;
     Ok(Ok(()))
 }
 

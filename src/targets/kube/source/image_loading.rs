@@ -17,7 +17,7 @@ use crate::{
             build::{add_tools, build},
         },
         image_store::Docker,
-        kube::program::TIMEOUT,
+        kube::program::QUICK_COMMAND_TIMEOUT,
     },
 };
 use anyhow::Context as _;
@@ -57,14 +57,15 @@ impl ManagedCluster {
             Err(reason) => return Ok(Err(reason)),
         };
         let print_platform = ["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"];
-        let platform = self.docker.run(&print_platform, TIMEOUT).await?;
+        let platform = self.docker.run(&print_platform, QUICK_COMMAND_TIMEOUT).await?;
         let platform = platform.trim();
 
         // The nodes get the image for one platform, which has an ID of its own. A Docker that lacks
         // `--platform` saves all platforms, so the ID of the whole image applies.
         let inspect =
             ["image", "inspect", "--platform", platform, "--format", "{{.ID}}", name.as_str()];
-        let platform_image_id = self.docker.run(&inspect, TIMEOUT).await.unwrap_or(image_id);
+        let platform_image_id =
+            self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await.unwrap_or(image_id);
 
         if !self.is_on_all_nodes(&reference.full(), platform_image_id.trim()).await {
             let folder = tempfile::tempdir()?;
@@ -120,13 +121,13 @@ impl ManagedCluster {
                 .await
                 .with_context(|| format!("the image {linux_build} cannot be built"))?;
         }
-        self.docker.run(&["tag", &linux_build, image], TIMEOUT).await?;
+        self.docker.run(&["tag", &linux_build, image], QUICK_COMMAND_TIMEOUT).await?;
         Ok(())
     }
 
     /// Whether this machine's Docker has an image with this name, or of this repository.
     pub(super) async fn docker_has_image(&self, name: &str) -> anyhow::Result<bool> {
-        let ids = self.docker.run(&["image", "ls", "--quiet", name], TIMEOUT).await?;
+        let ids = self.docker.run(&["image", "ls", "--quiet", name], QUICK_COMMAND_TIMEOUT).await?;
         Ok(!ids.trim().is_empty())
     }
 
@@ -138,7 +139,7 @@ impl ManagedCluster {
     ) -> anyhow::Result<Result<String, String>> {
         let name = BuiltImage::name_of(image);
         let inspect = ["image", "inspect", "--format", "{{.ID}}", name.as_str()];
-        match self.docker.run(&inspect, TIMEOUT).await {
+        match self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await {
             Ok(id) => return Ok(Ok(id)),
             Err(error) if Docker::lacks_image(&error.to_string()) => {}
             // After any other error the image may exist, and a pull could replace one that the user
@@ -147,7 +148,7 @@ impl ManagedCluster {
         }
 
         match self.supplier.give_to_docker(image).await {
-            Ok(()) => self.docker.run(&inspect, TIMEOUT).await.map(Ok),
+            Ok(()) => self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await.map(Ok),
             Err(reason) => Ok(Err(reason)),
         }
     }
@@ -188,7 +189,7 @@ impl ManagedCluster {
         let filter = format!("name=={name}");
         let print_manifest =
             ["exec", node, "sh", "-c", PRINT_MANIFEST_SCRIPT, "sh", filter.as_str()];
-        let manifest = self.docker.run(&print_manifest, TIMEOUT).await;
+        let manifest = self.docker.run(&print_manifest, QUICK_COMMAND_TIMEOUT).await;
         manifest.is_ok_and(|manifest| manifest.contains(id))
     }
 

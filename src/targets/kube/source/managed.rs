@@ -5,11 +5,13 @@
 //! the command `clean` can delete it if the run is killed. A stand-in is an image that is assembled
 //! from programs of this machine.
 
-use super::tools::{ClusterToolSpec, K3D, KIND, KIND_NODES, MIRRORED_NODE, expand_arguments};
+use super::tools::{
+    ClusterToolSpec, K3D, KIND, KIND_NODE_REPOSITORY, MIRRORED_NODE_IMAGE, expand_arguments,
+};
 use crate::{
     base::{
         host,
-        host::{Host, HostCheck, ThisHost, docker::NODE_IMAGE},
+        host::{Host, HostCheck, ThisHost, docker::NODE_IMAGE_VARIABLE},
         wait::pause,
     },
     targets::{
@@ -21,7 +23,7 @@ use crate::{
             cluster::{ClusterInfo, Source},
             journal::{Debt, Journal, RepairAction},
             nodes::Nodes,
-            program::{HostProgram, TIMEOUT},
+            program::{HostProgram, QUICK_COMMAND_TIMEOUT},
         },
     },
 };
@@ -85,7 +87,7 @@ pub struct ManagedCluster {
     paused: Mutex<Vec<String>>,
     pub(super) images: Mutex<LoadedImages>,
     /// The journal entry for the cluster's deletion, if this run has to delete it.
-    debt: Mutex<Option<Debt>>,
+    deletion_id: Mutex<Option<Debt>>,
 }
 
 /// Facts about the images on the nodes that are known without asking the nodes.
@@ -131,7 +133,7 @@ impl ManagedCluster {
             has_few_nodes: false,
             paused: Mutex::default(),
             images: Mutex::default(),
-            debt: Mutex::default(),
+            deletion_id: Mutex::default(),
         })
     }
 
@@ -149,7 +151,7 @@ impl ManagedCluster {
     fn config(&self) -> String {
         let config = self.tool.config;
         if self.has_few_nodes
-            && let Some(worker_line) = self.tool.worker
+            && let Some(worker_line) = self.tool.worker_line
         {
             let surplus = config.matches(worker_line).count().saturating_sub(SMALL_CLUSTER_WORKERS);
             return config.replacen(worker_line, "", surplus);
@@ -192,26 +194,35 @@ impl ManagedCluster {
         if let Some(image) = configured {
             return Ok(Some(image.to_owned()));
         }
-        if let Some(image) = self.host.variable(NODE_IMAGE) {
+        if let Some(image) = self.host.variable(NODE_IMAGE_VARIABLE) {
             return Ok(Some(image));
         }
-        if !self.supplier.is_redirected(KIND_NODES) {
+        if !self.supplier.is_redirected(KIND_NODE_REPOSITORY) {
             return Ok(None);
         }
 
         let pulled =
             if self.supplier.is_offline() { self.pulled_node_image().await? } else { None };
-        let image = pulled.unwrap_or_else(|| MIRRORED_NODE.to_owned());
-        writeln!(io::stderr(), "the nodes run {image}; to choose another image, set {NODE_IMAGE}")?;
+        let image = pulled.unwrap_or_else(|| MIRRORED_NODE_IMAGE.to_owned());
+        writeln!(
+            io::stderr(),
+            "the nodes run {image}; to choose another image, set {NODE_IMAGE_VARIABLE}"
+        )?;
         Ok(Some(image))
     }
 
     /// Returns the newest node image that kind has pulled before. Such an image has no tag, so it
     /// is named by its digest, for which Docker needs no registry.
     async fn pulled_node_image(&self) -> anyhow::Result<Option<String>> {
-        let arguments =
-            ["image", "ls", "--digests", "--format", "{{.Repository}}@{{.Digest}}", KIND_NODES];
-        let images = self.docker.run(&arguments, TIMEOUT).await?;
+        let arguments = [
+            "image",
+            "ls",
+            "--digests",
+            "--format",
+            "{{.Repository}}@{{.Digest}}",
+            KIND_NODE_REPOSITORY,
+        ];
+        let images = self.docker.run(&arguments, QUICK_COMMAND_TIMEOUT).await?;
         Ok(images.lines().find(|name| name.contains("@sha256:")).map(str::to_owned))
     }
 
@@ -260,10 +271,10 @@ impl ManagedCluster {
         journal: &Journal,
         arguments: &[&str],
     ) -> anyhow::Result<String> {
-        let is_first_pull = !self.docker_has_image(KIND_NODES).await?;
+        let is_first_pull = !self.docker_has_image(KIND_NODE_REPOSITORY).await?;
         let timeout = async {
             // The pull is over when the first node container appears.
-            let pull_progress = is_first_pull.then(|| self.supplier.announce(KIND_NODES));
+            let pull_progress = is_first_pull.then(|| self.supplier.announce(KIND_NODE_REPOSITORY));
             while self.nodes().await.is_err() {
                 pause(NODE_POLL_INTERVAL).await;
             }
@@ -295,7 +306,7 @@ impl ManagedCluster {
 
     /// Runs the Docker commands that finish the setup of a new cluster.
     async fn set_up(&self) -> anyhow::Result<()> {
-        let server = self.tool.server.replace("NAME", &self.name);
+        let server = self.tool.control_plane_container.replace("NAME", &self.name);
         for template in self.tool.set_up {
             let arguments = expand_arguments(template, &self.name, &[("SERVER", server.as_str())]);
             self.docker.run(&arguments, CREATE_TIMEOUT).await?;
@@ -309,7 +320,7 @@ impl ManagedCluster {
         let cluster_filter = format!("{}={}", self.tool.cluster_filter, self.name);
         let mut arguments = vec!["ps", "--all", "--format", "{{.Names}}"];
         arguments.extend(["--filter", cluster_filter.as_str(), "--filter", self.tool.node_filter]);
-        let containers = self.docker.run(&arguments, TIMEOUT).await?;
+        let containers = self.docker.run(&arguments, QUICK_COMMAND_TIMEOUT).await?;
 
         let mut nodes: Vec<String> = containers
             .lines()
@@ -340,7 +351,7 @@ impl ManagedCluster {
     }
 
     fn pending_deletion(&self) -> MutexGuard<'_, Option<Debt>> {
-        self.debt.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deletion_id.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -370,7 +381,7 @@ impl Source for ManagedCluster {
 
     async fn has_stand_in(&self, image: &str) -> anyhow::Result<bool> {
         let inspect = ["image", "inspect", "--format", "{{json .Config}}", image];
-        let output = self.docker.run(&inspect, TIMEOUT).await?;
+        let output = self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await?;
         let config: serde_json::Value = serde_json::from_str(&output)
             .with_context(|| format!("Docker's description of {image}"))?;
 
@@ -397,7 +408,7 @@ impl Source for ManagedCluster {
     /// Pauses a node for the rest of the run. A paused container keeps its address, so the other
     /// nodes get their old addresses back when they restart.
     async fn pause(&self, node: &str) -> anyhow::Result<()> {
-        self.docker.run(&["pause", node], TIMEOUT).await?;
+        self.docker.run(&["pause", node], QUICK_COMMAND_TIMEOUT).await?;
         self.paused_nodes().push(node.into());
         Ok(())
     }
@@ -493,7 +504,7 @@ esac
             has_few_nodes: false,
             paused: Mutex::default(),
             images: Mutex::default(),
-            debt: Mutex::default(),
+            deletion_id: Mutex::default(),
         }
     }
 

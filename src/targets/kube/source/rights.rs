@@ -21,13 +21,13 @@ struct RequiredRule {
 
 /// The rules for a run that creates its own namespaces. Their names are not known in advance, so a
 /// ClusterRole must grant these.
-const OWN_NAMESPACES: &[RequiredRule] =
+const RULES_FOR_OWN_NAMESPACES: &[RequiredRule] =
     &[needs("", &["namespaces"], READ_WRITE), needs("", &["pods"], &["deletecollection"])];
 /// The rules for the cluster-scoped objects that every run reads.
-const CLUSTER: &[RequiredRule] =
+const CLUSTER_SCOPED_RULES: &[RequiredRule] =
     &[needs("", &["nodes"], READ), needs("storage.k8s.io", &["storageclasses"], READ)];
 /// The rules that a run needs in each namespace that it uses.
-const NAMESPACE: &[RequiredRule] = &[
+const NAMESPACED_RULES: &[RequiredRule] = &[
     needs("", &["pods"], READ_WRITE),
     // The `kube` crate uses GET, and kubectl uses POST.
     needs("", &["pods/exec"], &["get", "create"]),
@@ -132,13 +132,13 @@ pub(super) async fn check(client: &Client, fixed_namespace: Option<&str>) -> any
 fn required_rights(fixed_namespace: Option<&str>) -> Vec<(Right, Option<&str>)> {
     let mut cluster_wide = Vec::new();
     if fixed_namespace.is_none() {
-        cluster_wide.extend(rights_in(OWN_NAMESPACES));
+        cluster_wide.extend(rights_in(RULES_FOR_OWN_NAMESPACES));
     }
-    cluster_wide.extend(rights_in(CLUSTER));
+    cluster_wide.extend(rights_in(CLUSTER_SCOPED_RULES));
 
     let mut required = Vec::new();
     required.extend(cluster_wide.into_iter().map(|right| (right, None)));
-    required.extend(rights_in(NAMESPACE).into_iter().map(|right| (right, fixed_namespace)));
+    required.extend(rights_in(NAMESPACED_RULES).into_iter().map(|right| (right, fixed_namespace)));
     required
 }
 
@@ -236,9 +236,9 @@ mod tests {
     }
 
     #[rstest]
-    #[case::anywhere(include_str!("../../../../docs/cluster-role.yaml"), "ClusterRole", &[OWN_NAMESPACES, CLUSTER, NAMESPACE])]
-    #[case::in_the_namespace(include_str!("../../../../docs/namespace-role.yaml"), "Role", &[NAMESPACE])]
-    #[case::around_it(include_str!("../../../../docs/namespace-role.yaml"), "ClusterRole", &[CLUSTER])]
+    #[case::anywhere(include_str!("../../../../docs/cluster-role.yaml"), "ClusterRole", &[RULES_FOR_OWN_NAMESPACES, CLUSTER_SCOPED_RULES, NAMESPACED_RULES])]
+    #[case::in_the_namespace(include_str!("../../../../docs/namespace-role.yaml"), "Role", &[NAMESPACED_RULES])]
+    #[case::around_it(include_str!("../../../../docs/namespace-role.yaml"), "ClusterRole", &[CLUSTER_SCOPED_RULES])]
     fn the_roles_that_we_hand_out_give_what_is_needed_and_no_more(
         #[case] text: &str,
         #[case] kind: &str,

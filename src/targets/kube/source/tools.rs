@@ -6,10 +6,10 @@ use crate::base::host::{
 };
 
 /// The repository of kind's node images.
-pub(super) const KIND_NODES: &str = "kindest/node";
+pub(super) const KIND_NODE_REPOSITORY: &str = "kindest/node";
 /// The node image that is used when images come from a registry mirror. kind's default image is
 /// named by a digest, which only Docker Hub can serve to Docker.
-pub(super) const MIRRORED_NODE: &str = "kindest/node:v1.34.3";
+pub(super) const MIRRORED_NODE_IMAGE: &str = "kindest/node:v1.34.3";
 /// A script for a node that prints the digest and the content of an image's manifest.
 ///
 /// The output contains Docker's ID of the image either way: with the containerd store that ID is
@@ -45,7 +45,7 @@ pub(super) struct ClusterToolSpec {
     /// node failures, has a node for the test's client pods, and detects a lost node quickly.
     pub(super) config: &'static str,
     /// The line of `config` that adds one worker, or `None` if the workers cannot be reduced.
-    pub(super) worker: Option<&'static str>,
+    pub(super) worker_line: Option<&'static str>,
     /// Creates a cluster. It must not change the user's kubeconfig or current context, so it writes
     /// either no kubeconfig or one that belongs to the run.
     pub(super) create: &'static str,
@@ -58,7 +58,7 @@ pub(super) struct ClusterToolSpec {
     /// The further checks that the host must pass to create a cluster.
     pub(super) needs_to_create: &'static [&'static HostCheck],
     /// The name of the control plane's container.
-    pub(super) server: &'static str,
+    pub(super) control_plane_container: &'static str,
     /// Docker command lines that finish the setup of a new cluster.
     pub(super) set_up: &'static [&'static str],
     /// Whether an image archive is known to load even if it leaves out a layer that the nodes
@@ -75,13 +75,13 @@ pub(super) struct ClusterToolSpec {
 pub(super) static KIND: ClusterToolSpec = ClusterToolSpec {
     name: "kind",
     config: include_str!("../../../../ci/kind.yaml"),
-    worker: Some("  - role: worker\n"),
+    worker_line: Some("  - role: worker\n"),
     create: "create cluster --name NAME --kubeconfig KUBECONFIG --config CONFIG --wait 180s",
     list: "get clusters",
     kubeconfig: "get kubeconfig --name NAME",
     needs: &[&DAEMON],
     needs_to_create: &[&INOTIFY_LIMITS, &CGROUP_V2],
-    server: "NAME-control-plane",
+    control_plane_container: "NAME-control-plane",
     set_up: &["exec SERVER sh -ec LIFT_KINDNET_LIMITS"],
     takes_partial_archives: true,
     delete: "delete cluster --name NAME",
@@ -92,14 +92,14 @@ pub(super) static KIND: ClusterToolSpec = ClusterToolSpec {
 pub(super) static K3D: ClusterToolSpec = ClusterToolSpec {
     name: "k3d",
     config: include_str!("../../../../ci/k3d.yaml"),
-    worker: None,
+    worker_line: None,
     create: "cluster create NAME --config CONFIG --wait --kubeconfig-update-default=false \
              --kubeconfig-switch-context=false",
     list: "cluster list --no-headers",
     kubeconfig: "kubeconfig get NAME",
     needs: &[&DAEMON, &BR_NETFILTER],
     needs_to_create: &[&INOTIFY_LIMITS],
-    server: "k3d-NAME-server-0",
+    control_plane_container: "k3d-NAME-server-0",
     // k3s has a single CoreDNS. Move it to the control plane, where no node failure reaches it.
     set_up: &[
         "exec SERVER kubectl -n kube-system wait --for=create --timeout=120s deployment/coredns",

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
 /// The ClusterIP of the API server.
-pub(super) const KUBERNETES: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
+pub(super) const API_SERVER_IP: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 /// The ClusterIP of the cluster's DNS server.
-pub(super) const DNS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
+pub(super) const DNS_SERVER_IP: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
 
 const NODE_PORT_RANGE: std::ops::RangeInclusive<i64> = 30_000..=32_767;
 /// The fields of a Service's spec that an ExternalName Service does not have.
@@ -62,7 +62,7 @@ pub(super) fn assign(store: &ClusterStore, service: &mut Value) -> Result<(), Ap
         return Ok(());
     }
 
-    let mut used_ips = BTreeSet::from([KUBERNETES.to_string(), DNS.to_string()]);
+    let mut used_ips = BTreeSet::from([API_SERVER_IP.to_string(), DNS_SERVER_IP.to_string()]);
     let mut used_ports = BTreeSet::new();
     for other in store.list("Service", None) {
         let is_same_service = other["metadata"]["name"] == service["metadata"]["name"]

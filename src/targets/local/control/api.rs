@@ -159,7 +159,7 @@ pub(super) fn update(
     }
 
     store
-        .update_uid(&key, &live["metadata"]["uid"], |object| *object = updated)
+        .update_if_same_uid(&key, &live["metadata"]["uid"], |object| *object = updated)
         .ok_or(ApiRefusal::NotFound(key))
 }
 

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     base::{
         assumption::{Assumption, AssumptionKind, VerdictTopic},
-        host::pods::POLLED_LIMITS,
+        host::pods::POLLED_LIMITS_NOTE,
     },
     manifest::{ImageRef, Object, compose::BuiltImage, is_built_in, mentions_redis},
     targets::{
@@ -123,7 +123,7 @@ fn main_container_images(cluster: &LocalCluster, objects: &[Object]) -> Vec<Stri
 
     new_objects
         .chain(live_objects)
-        .filter_map(|object| object.pointer(fields::pod_spec(text(object, "/kind"))?))
+        .filter_map(|object| object.pointer(fields::pod_spec_pointer(text(object, "/kind"))?))
         .flat_map(|pod_spec| list(pod_spec, "/containers"))
         .map(|container| text(container, "/image").to_owned())
         .collect()
@@ -165,7 +165,7 @@ fn check_support(
     let message = format!("{} at {}: {remark}", object.key(), object.place);
     applied.add_reported_assumption(Assumption::harmless(
         AssumptionKind::Ignored,
-        object.subject(),
+        object.report_name(),
         message,
     ));
     Ok(())
@@ -179,15 +179,17 @@ fn check_workload(
     object: &Object,
     applied: &mut Applied,
 ) -> Result<(), Unsupported> {
-    let Some(spec_pointer) = fields::pod_spec(text(&object.json, "/kind")) else { return Ok(()) };
+    let Some(spec_pointer) = fields::pod_spec_pointer(text(&object.json, "/kind")) else {
+        return Ok(());
+    };
     let Some(pod_spec) = object.json.pointer(spec_pointer) else { return Ok(()) };
     let programs = cluster.programs().clone();
     let will_run = |container: &Value| {
-        !kernel_tuning::is_left_out(pod_spec, container)
+        !kernel_tuning::is_skipped(pod_spec, container)
             && programs.image(text(container, "/image")).is_ok()
     };
 
-    let mut assumptions = fields::classify(object, &will_run)?;
+    let mut assumptions = fields::check_pod_fields(object, &will_run)?;
     assumptions.extend(kernel_tuning::assumptions_for_skipped(object, spec_pointer));
     // A difference in an application voids no verdict about Redis.
     if list(pod_spec, "/containers").iter().any(has_redis_image) {
@@ -198,7 +200,7 @@ fn check_workload(
 
     check_replica_count(object)?;
     for container in list(pod_spec, "/containers").iter().chain(list(pod_spec, "/initContainers")) {
-        if !kernel_tuning::is_left_out(pod_spec, container) {
+        if !kernel_tuning::is_skipped(pod_spec, container) {
             resolve_image(&programs, object, container, applied)?;
         }
     }
@@ -345,7 +347,7 @@ fn note_polled_memory_limits(
         .any(|container| json::has(container, "/resources/limits/memory") && will_run(container));
     if has_memory_limit {
         let assumption =
-            Assumption::harmless(AssumptionKind::Ignored, "memory limit", POLLED_LIMITS);
+            Assumption::harmless(AssumptionKind::Ignored, "memory limit", POLLED_LIMITS_NOTE);
         applied.add_reported_assumption(assumption.about(VerdictTopic::Capacity));
     }
 }

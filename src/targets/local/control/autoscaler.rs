@@ -7,7 +7,7 @@ use super::{
     json::{self, list, text},
 };
 use crate::{
-    base::products::mentions_redis_with,
+    base::products::mentions_redis_with_suffix,
     manifest::{ImageRef, Object, ObjectKey},
 };
 use serde_json::Value;
@@ -61,5 +61,5 @@ fn runs_redis(workload: &Value) -> bool {
 fn is_redis_container(container: &Value) -> bool {
     let command_line = format!("{}{}", container["command"], container["args"]);
     let has_known_redis_image = ImageRef::parse(text(container, "/image")).family().is_some();
-    has_known_redis_image || mentions_redis_with(&command_line, "-server")
+    has_known_redis_image || mentions_redis_with_suffix(&command_line, "-server")
 }

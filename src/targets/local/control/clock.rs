@@ -11,7 +11,7 @@ pub(super) fn now() -> Value {
 }
 
 /// Returns the timestamp of the time `delay` from now.
-pub(super) fn later(delay: Duration) -> Value {
+pub(super) fn from_now(delay: Duration) -> Value {
     at(SystemTime::now() + delay)
 }
 
@@ -33,6 +33,6 @@ mod tests {
     #[test]
     fn what_is_now_was_not_long_ago() {
         assert!(since(&now()) < Duration::from_secs(2));
-        assert_eq!(since(&later(Duration::from_secs(60))), Duration::ZERO);
+        assert_eq!(since(&from_now(Duration::from_secs(60))), Duration::ZERO);
     }
 }

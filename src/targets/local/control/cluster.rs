@@ -7,7 +7,7 @@ use super::{
     json,
     json::text,
     machine,
-    node::{NodePower, OBSERVER},
+    node::{NodePower, OBSERVER_NODE},
     options::LocalOptions,
     policies,
     store::{ApiRefusal, ClusterStore},
@@ -45,14 +45,14 @@ pub(super) struct LocalCluster {
     /// Whether new volumes are created in memory, where they can be resized.
     pub(super) resizable_volumes: AtomicBool,
     /// The waits that kubelets may shorten.
-    pub(super) skip: Mutex<Skip>,
+    pub(super) skipped_waits: Mutex<Skip>,
     /// For each pod that became ready early because waits were shortened, the time at which a real
     /// cluster would have reported it ready. See [`crate::targets::Target::skipped_until`].
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
     /// The orders to stop, start or recreate a container that no kubelet has completed yet.
     pub(super) orders: sync::watch::Sender<BTreeMap<ContainerRef, Order>>,
     /// The pods that were removed as by `docker compose down`.
-    pub(super) removals: RemovedPods,
+    pub(super) removed_pods: RemovedPods,
     /// The first error that a kubelet had while it executed one of the `orders`. If there is one,
     /// the scenario proves nothing.
     pub(super) failed_order: OnceLock<String>,
@@ -70,16 +70,16 @@ impl LocalCluster {
         // The observer is an extra node for the client pods of this tool. It has no Node object.
         let cluster = Self {
             store: ClusterStore::new(),
-            nodes: NodePower::new(node_names.iter().cloned().chain([OBSERVER.to_owned()])),
+            nodes: NodePower::new(node_names.iter().cloned().chain([OBSERVER_NODE.to_owned()])),
             network,
             apply_lock: RwLock::default(),
             cuts: sync::Mutex::default(),
             isolations: sync::Mutex::default(),
             resizable_volumes: AtomicBool::default(),
-            skip: Mutex::default(),
+            skipped_waits: Mutex::default(),
             skipped_until: Mutex::default(),
             orders: sync::watch::Sender::default(),
-            removals: RemovedPods::default(),
+            removed_pods: RemovedPods::default(),
             failed_order: OnceLock::new(),
             programs: Mutex::new(options.programs.clone()),
             options,
@@ -120,7 +120,7 @@ impl LocalCluster {
     }
 
     pub(super) fn waits_to_skip(&self) -> Skip {
-        *self.skip.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.skipped_waits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Pulls the images of a pod concurrently, each by its pull policy, if this run uses
@@ -140,7 +140,7 @@ impl LocalCluster {
     /// when this returns.
     pub(super) async fn enforce_policies(&self) -> Result<(), TargetError> {
         let mut enforced = self.isolations.lock().await;
-        let desired = policies::desired(&self.store);
+        let desired = policies::desired_isolations(&self.store);
         if desired != *enforced {
             self.network.set_policies(&desired).await?;
             *enforced = desired;
@@ -151,7 +151,7 @@ impl LocalCluster {
 
 /// Returns the Services of the API server and of the DNS server.
 fn built_in_services() -> [Value; 2] {
-    let api_ip = addresses::KUBERNETES.to_string();
+    let api_ip = addresses::API_SERVER_IP.to_string();
     let api_server = json!({
         "apiVersion": "v1",
         "kind": "Service",
@@ -163,7 +163,7 @@ fn built_in_services() -> [Value; 2] {
         }
     });
 
-    let dns_ip = addresses::DNS.to_string();
+    let dns_ip = addresses::DNS_SERVER_IP.to_string();
     let dns_server = json!({
         "apiVersion": "v1",
         "kind": "Service",

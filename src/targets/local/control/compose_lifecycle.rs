@@ -15,7 +15,10 @@ use crate::{
     base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::{
         Object, ObjectKey,
-        compose::{BOUND_PATH, ContainerLifecycle, HOST_NAME, LIFECYCLE_ANNOTATION, SERVICE},
+        compose::{
+            BOUND_PATH_ANNOTATION, ContainerLifecycle, HOST_NAME, LIFECYCLE_ANNOTATION,
+            SERVICE_LABEL,
+        },
         mentions_redis,
     },
 };
@@ -44,7 +47,7 @@ struct RemovedPod {
 impl RemovedPods {
     pub(super) fn add(&self, pod: &Value) {
         let removed = RemovedPod {
-            service: pod["metadata"]["labels"][SERVICE].clone(),
+            service: pod["metadata"]["labels"][SERVICE_LABEL].clone(),
             address: text(pod, "/status/podIP").parse().ok(),
         };
         self.lock().insert(json::key(pod), removed);
@@ -56,7 +59,7 @@ impl RemovedPods {
 
     /// Takes the address of a removed pod of the same service as `pod`, if one is left.
     pub(super) fn take_address(&self, pod: &Value) -> Option<Ipv4Addr> {
-        let service = &pod["metadata"]["labels"][SERVICE];
+        let service = &pod["metadata"]["labels"][SERVICE_LABEL];
         self.lock()
             .values_mut()
             .filter(|removed| removed.service == *service)
@@ -116,7 +119,7 @@ fn assumed_docker_desktop(
     let message = format!(
         "{} uses {HOST_NAME}, which only Docker Desktop resolves; on Linux add `extra_hosts: \
          [{HOST_NAME}:host-gateway]`",
-        service.subject()
+        service.report_name()
     );
     let assumption = Assumption::new(
         AssumptionKind::Interpreted,
@@ -152,7 +155,7 @@ pub(super) fn assumed_owner(store: &ClusterStore, service: &Object) -> Option<As
     let message = format!(
         "{} runs as user {user} and may write to {path} here; on your host that depends on its \
          owner",
-        service.subject()
+        service.report_name()
     );
     let assumption =
         Assumption::new(AssumptionKind::Interpreted, VerdictEffect::Helps, subject, message);
@@ -168,7 +171,7 @@ fn bind_mount_source(store: &ClusterStore, service: &Object, mount: &Value) -> O
     let config_map =
         store.get(&key_of("ConfigMap", service.namespace(), text(volume, "/configMap/name")))?;
 
-    match config_map["metadata"]["annotations"][BOUND_PATH].as_str()? {
+    match config_map["metadata"]["annotations"][BOUND_PATH_ANNOTATION].as_str()? {
         "" => Some(".".to_owned()),
         path => Some(path.to_owned()),
     }

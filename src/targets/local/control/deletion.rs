@@ -19,7 +19,7 @@ pub(super) fn delete(store: &ClusterStore, object: &Value, grace_seconds: Option
     if kind == "Pod" {
         pods::delete(store, object, grace_seconds);
     } else if kind == "Namespace" || has_finalizers {
-        store.update_uid(&json::key(object), &object["metadata"]["uid"], mark_terminating);
+        store.update_if_same_uid(&json::key(object), &object["metadata"]["uid"], mark_terminating);
     } else {
         store.remove(&json::key(object));
     }

@@ -42,7 +42,7 @@ const TOO_NEW: FieldSupport =
 type FieldTable = [(&'static str, FieldSupport)];
 
 /// Fields of a pod's spec.
-const POD: &FieldTable = &[
+const POD_FIELDS: &FieldTable = &[
     ("containers", Enforced),
     ("initContainers", Enforced),
     ("ephemeralContainers", Refused("ephemeral containers are not started here")),
@@ -108,7 +108,7 @@ const POD: &FieldTable = &[
 ];
 
 /// Fields of a container.
-const CONTAINER: &FieldTable = &[
+const CONTAINER_FIELDS: &FieldTable = &[
     ("name", Enforced),
     ("image", Enforced),
     ("imagePullPolicy", Harmless),
@@ -182,7 +182,7 @@ const CONTAINER: &FieldTable = &[
 ];
 
 /// Fields of a volume. Every other kind of volume is refused.
-const VOLUME: &FieldTable = &[
+const VOLUME_FIELDS: &FieldTable = &[
     ("name", Enforced),
     ("configMap", Enforced),
     ("configMap.defaultUser", TOO_NEW),
@@ -214,7 +214,7 @@ const VOLUME: &FieldTable = &[
 
 /// Returns the JSON pointer to the pod spec in an object of this kind. `None` if the kind runs no
 /// pods here.
-pub(super) fn pod_spec(kind: &str) -> Option<&'static str> {
+pub(super) fn pod_spec_pointer(kind: &str) -> Option<&'static str> {
     match kind {
         "Pod" => Some("/spec"),
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => {
@@ -228,7 +228,7 @@ pub(super) fn pod_spec(kind: &str) -> Option<&'static str> {
 /// first refused field.
 ///
 /// Containers for which `will_run` is false never start, so their fields are not checked.
-pub(super) fn classify(
+pub(super) fn check_pod_fields(
     object: &Object,
     will_run: &dyn Fn(&Value) -> bool,
 ) -> Result<Vec<Assumption>, Unsupported> {
@@ -274,20 +274,20 @@ struct UsedField {
 
 /// Returns the fields that are set in the object's pod spec, its containers and its volumes.
 fn used_fields(object: &Object, will_run: &dyn Fn(&Value) -> bool) -> Vec<UsedField> {
-    let Some(spec_pointer) = pod_spec(object.kind()) else { return Vec::new() };
+    let Some(spec_pointer) = pod_spec_pointer(object.kind()) else { return Vec::new() };
     let Some(spec) = object.at(spec_pointer) else { return Vec::new() };
 
     let mut used = Vec::new();
-    collect_fields(spec, "", spec_pointer, POD, &mut used);
+    collect_fields(spec, "", spec_pointer, POD_FIELDS, &mut used);
     for list_name in ["initContainers", "containers"] {
         for (pointer, container) in object.items_at(&format!("{spec_pointer}/{list_name}")) {
             if will_run(container) {
-                collect_fields(container, "", &pointer, CONTAINER, &mut used);
+                collect_fields(container, "", &pointer, CONTAINER_FIELDS, &mut used);
             }
         }
     }
     for (pointer, volume) in object.items_at(&format!("{spec_pointer}/volumes")) {
-        collect_fields(volume, "", &pointer, VOLUME, &mut used);
+        collect_fields(volume, "", &pointer, VOLUME_FIELDS, &mut used);
     }
     used
 }
@@ -397,13 +397,13 @@ mod tests {
     #[test]
     fn each_field_of_a_pod_has_a_class() {
         let missing = [
-            without_class::<v1::PodSpec>("", POD),
-            without_class::<v1::PodSecurityContext>("securityContext.", POD),
-            without_class::<v1::Container>("", CONTAINER),
-            without_class::<v1::SecurityContext>("securityContext.", CONTAINER),
-            without_class::<v1::Lifecycle>("lifecycle.", CONTAINER),
-            without_class::<v1::LifecycleHandler>("lifecycle.postStart.", CONTAINER),
-            without_class::<v1::LifecycleHandler>("lifecycle.preStop.", CONTAINER),
+            without_class::<v1::PodSpec>("", POD_FIELDS),
+            without_class::<v1::PodSecurityContext>("securityContext.", POD_FIELDS),
+            without_class::<v1::Container>("", CONTAINER_FIELDS),
+            without_class::<v1::SecurityContext>("securityContext.", CONTAINER_FIELDS),
+            without_class::<v1::Lifecycle>("lifecycle.", CONTAINER_FIELDS),
+            without_class::<v1::LifecycleHandler>("lifecycle.postStart.", CONTAINER_FIELDS),
+            without_class::<v1::LifecycleHandler>("lifecycle.preStop.", CONTAINER_FIELDS),
         ];
         assert_eq!(missing.concat(), [""; 0]);
     }
@@ -428,7 +428,7 @@ mod tests {
     #[case(json!({ "volumes": [{ "name": "a", "nfs": { "server": "x", "path": "/" } }] }), Some("spec.volumes.0.nfs"))]
     #[case(json!({ "volumes": [{ "name": "a", "secret": { "secretName": "x", "items": [{ "key": "k", "path": "p" }] } }] }), None)]
     fn a_field_that_is_not_carried_out_is_named(#[case] spec: Value, #[case] named: Option<&str>) {
-        let refused = classify(&pod(&spec), &|container| container["name"] != "without");
+        let refused = check_pod_fields(&pod(&spec), &|container| container["name"] != "without");
         match named {
             None => assert_eq!(refused.expect("enforced"), []),
             Some(field) => assert!(refused.expect_err("refused").to_string().contains(field)),
@@ -443,7 +443,7 @@ mod tests {
         let line = Place { line: 7, ..Place::default() };
         object.places.insert("/spec/containers/0/securityContext".to_owned(), line);
         assert!(
-            classify(&object, &|_| true)
+            check_pod_fields(&object, &|_| true)
                 .expect_err("refused")
                 .to_string()
                 .contains("privileged at :7")

@@ -15,7 +15,7 @@ use std::path::{Component, Path};
 const MAX_SLEEP_SECONDS: f64 = 2.0;
 
 /// Whether the container is skipped, because it is an init container that only tunes the kernel.
-pub(super) fn is_left_out(pod_spec: &Value, container: &Value) -> bool {
+pub(super) fn is_skipped(pod_spec: &Value, container: &Value) -> bool {
     if !is_privileged_init_container(pod_spec, container) || !may_be_root(pod_spec, container) {
         return false;
     }
@@ -33,7 +33,7 @@ pub(super) fn assumptions_for_skipped(object: &Object, spec_pointer: &str) -> Ve
 
     let mut assumptions = Vec::new();
     for (pointer, container) in object.items_at(&format!("{spec_pointer}/initContainers")) {
-        if !is_left_out(pod_spec, container) {
+        if !is_skipped(pod_spec, container) {
             continue;
         }
 
@@ -251,7 +251,7 @@ mod tests {
     #[case("echo 1 > /sys/../data/a", false)]
     fn a_script_may_only_set_parameters(#[case] script: &str, #[case] expected: bool) {
         let spec = spec(script);
-        assert_eq!(is_left_out(&spec, &spec["initContainers"][0]), expected);
+        assert_eq!(is_skipped(&spec, &spec["initContainers"][0]), expected);
     }
 
     #[rstest]
@@ -271,7 +271,7 @@ mod tests {
     ) {
         let mut spec = spec("sysctl -w a=1");
         spec["initContainers"][0][field] = value;
-        assert_eq!(is_left_out(&spec, &spec["initContainers"][0]), expected);
+        assert_eq!(is_skipped(&spec, &spec["initContainers"][0]), expected);
     }
 
     #[rstest]
@@ -288,13 +288,13 @@ mod tests {
         let mut spec = spec("sysctl -w a=1");
         spec["securityContext"] = of_pod;
         spec["initContainers"][0]["securityContext"] = own;
-        assert_eq!(is_left_out(&spec, &spec["initContainers"][0]), expected);
+        assert_eq!(is_skipped(&spec, &spec["initContainers"][0]), expected);
     }
 
     #[test]
     fn a_main_container_is_never_left_out() {
         let container = spec("sysctl -w a=1")["initContainers"][0].take();
         let spec = json!({ "containers": [container], "volumes": spec("")["volumes"] });
-        assert!(!is_left_out(&spec, &spec["containers"][0]));
+        assert!(!is_skipped(&spec, &spec["containers"][0]));
     }
 }

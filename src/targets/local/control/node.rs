@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 /// The node that runs the client pods, from which this tool sends its commands to Redis. No fault
 /// affects it.
-pub(super) const OBSERVER: &str = "observer";
+pub(super) const OBSERVER_NODE: &str = "observer";
 
 /// The power state of each node, by its name.
 #[derive(Debug, Default)]

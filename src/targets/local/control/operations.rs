@@ -16,7 +16,7 @@ use super::{
     kubelet,
     kubelet::ContainerInstance,
     merge,
-    node::OBSERVER,
+    node::OBSERVER_NODE,
     pods,
     store::ApiRefusal,
     users,
@@ -132,7 +132,7 @@ impl Target for LocalTarget {
 
         let pod_specs = objects
             .iter()
-            .filter_map(|object| object.json.pointer(fields::pod_spec(object.kind())?));
+            .filter_map(|object| object.json.pointer(fields::pod_spec_pointer(object.kind())?));
         let pulls: Vec<_> = pod_specs.map(|spec| self.cluster.fetch_images(spec)).collect();
         futures::future::join_all(pulls).await;
 
@@ -156,19 +156,19 @@ impl Target for LocalTarget {
     }
 
     async fn delete(&self, key: &ObjectKey, grace: Option<Duration>) -> Result<(), TargetError> {
-        let object = self.live(key)?;
+        let object = self.stored_object(key)?;
         deletion::delete(&self.cluster.store, &object, grace.map(|grace| grace.as_secs()));
         self.cluster.enforce_policies().await
     }
 
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError> {
-        let object = self.live(pod)?;
+        let object = self.stored_object(pod)?;
         eviction::evict(&self.cluster.store, &object)
             .map_err(|reason| TargetError::Kept { pod: pod.clone(), reason })
     }
 
     async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError> {
-        let live = self.live(key)?;
+        let live = self.stored_object(key)?;
         let mut changed = Value::clone(&live);
         merge::patch(&mut changed, patch);
 
@@ -185,7 +185,7 @@ impl Target for LocalTarget {
         command: &[&str],
         stdin: &[u8],
     ) -> Result<ExecOutput, TargetError> {
-        let running = self.running(container)?;
+        let running = self.main_process(container)?;
         let command: Vec<String> = command.iter().map(|word| (*word).to_owned()).collect();
 
         // The command gets no extra environment variables and no timeout.
@@ -206,7 +206,7 @@ impl Target for LocalTarget {
         container: &ContainerRef,
         command: &[&str],
     ) -> Result<Attached, TargetError> {
-        let running = self.running(container)?;
+        let running = self.main_process(container)?;
         let command: Vec<String> = command.iter().map(|word| (*word).to_owned()).collect();
         running.attach(&command).await.map_err(|error| match error {
             ExecError::NotRunning => not_running(container),
@@ -224,7 +224,7 @@ impl Target for LocalTarget {
                 "previous terminated container {} of pod {}/{}",
                 container.container, container.namespace, container.pod
             );
-            instance.previous.ok_or(TargetError::Missing(name))?
+            instance.previous_log.ok_or(TargetError::Missing(name))?
         } else {
             instance.log
         };
@@ -240,7 +240,7 @@ impl Target for LocalTarget {
         &self,
         container: &ContainerRef,
     ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
-        let log = self.running(container)?.follow_log().await;
+        let log = self.main_process(container)?.follow_log().await;
         log.map_err(|error| TargetError::broken(format!("following the log of {container}"), error))
     }
 
@@ -280,7 +280,7 @@ impl Target for LocalTarget {
             let pods = self.cluster.store.list("Pod", Some(&container.namespace));
             if let Some(pod) = pods.iter().find(|pod| text(pod, "/metadata/name") == container.pod)
             {
-                self.cluster.removals.add(pod);
+                self.cluster.removed_pods.add(pod);
             }
             return Ok(());
         }
@@ -293,15 +293,15 @@ impl Target for LocalTarget {
     }
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        self.running(container)?.freeze().await.map_err(|error| freeze_error(container, error))
+        self.main_process(container)?.freeze().await.map_err(|error| freeze_error(container, error))
     }
 
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
-        Ok(self.running(container)?.frozen())
+        Ok(self.main_process(container)?.frozen())
     }
 
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        self.running(container)?.thaw().await.map_err(|error| freeze_error(container, error))
+        self.main_process(container)?.thaw().await.map_err(|error| freeze_error(container, error))
     }
 
     async fn cut(&self, links: &[Link], loss: Loss) -> Result<(), TargetError> {
@@ -352,7 +352,7 @@ impl Target for LocalTarget {
         for node in &nodes {
             cluster.nodes.set_power(text(node, "/metadata/name"), POWER_OFF);
         }
-        self.kubelets.cut_power(|pod| pod.node() != OBSERVER).await;
+        self.kubelets.cut_power(|pod| pod.node() != OBSERVER_NODE).await;
 
         self.reset_pods()?;
 
@@ -415,7 +415,7 @@ impl Target for LocalTarget {
     }
 
     fn skip_waits(&self, skip: Skip) {
-        *self.cluster.skip.lock().unwrap_or_else(PoisonError::into_inner) = skip;
+        *self.cluster.skipped_waits.lock().unwrap_or_else(PoisonError::into_inner) = skip;
         self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
@@ -459,7 +459,7 @@ impl Target for LocalTarget {
     /// the second enters the container by the PID that its process has there. The shell runs as the
     /// container's root, which can see more than the container's user.
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
-        let pid = self.running(container)?.pid();
+        let pid = self.main_process(container)?.pid();
         require_nsenter()
             .map_err(|reason| Unsupported { capability: Capability::Shell, reason })?;
         let Some(node_pid) = node::outside_pid() else {
@@ -490,7 +490,7 @@ impl Target for LocalTarget {
 
 impl LocalTarget {
     /// Returns the stored object, or fails if it does not exist.
-    fn live(&self, key: &ObjectKey) -> Result<Arc<Value>, TargetError> {
+    fn stored_object(&self, key: &ObjectKey) -> Result<Arc<Value>, TargetError> {
         self.cluster.store.get(key).ok_or_else(|| TargetError::Missing(key.to_string()))
     }
 
@@ -513,7 +513,7 @@ impl LocalTarget {
     }
 
     /// Returns the container's main process, or fails if the container is not running.
-    fn running(&self, container: &ContainerRef) -> Result<Running, TargetError> {
+    fn main_process(&self, container: &ContainerRef) -> Result<Running, TargetError> {
         let (_pod, instance) = self.instance(container)?;
         running_process(instance, container)
     }
@@ -524,7 +524,7 @@ impl LocalTarget {
         container: &ContainerRef,
         directory: &str,
     ) -> Result<PathBuf, TargetError> {
-        let running = self.running(container)?;
+        let running = self.main_process(container)?;
         let mount =
             running.mounts().iter().rfind(|mount| Path::new(directory).starts_with(&mount.target));
         mount
@@ -548,7 +548,7 @@ impl LocalTarget {
 
     /// Fails unless the node exists and may be stopped, which the observer node may not.
     fn require_worker_node(&self, node: &str) -> Result<(), TargetError> {
-        if self.cluster.nodes.has(node) && node != OBSERVER {
+        if self.cluster.nodes.has(node) && node != OBSERVER_NODE {
             Ok(())
         } else {
             Err(TargetError::Missing(format!("node {node}")))
@@ -565,7 +565,7 @@ impl LocalTarget {
         let store = &self.cluster.store;
         let mut bare_pods = Vec::new();
         for pod in store.list("Pod", None) {
-            if text(&pod, "/spec/nodeName") == OBSERVER {
+            if text(&pod, "/spec/nodeName") == OBSERVER_NODE {
                 continue;
             }
             if json::controller(&pod).is_none() && pods::is_active(&pod) {
@@ -587,7 +587,7 @@ impl LocalTarget {
         key: &ObjectKey,
         container: &ContainerRef,
     ) -> Result<Look<()>, TargetError> {
-        let pod = self.live(key)?;
+        let pod = self.stored_object(key)?;
         if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
             let error = io::Error::other(obstacle.words);
             return Err(TargetError::broken("starting the client pod", error));
@@ -626,7 +626,7 @@ fn client_pod(container: &ContainerRef, labels: &Value) -> Value {
         "kind": "Pod",
         "metadata": { "name": container.pod, "namespace": container.namespace, "labels": labels },
         "spec": {
-            "nodeName": OBSERVER,
+            "nodeName": OBSERVER_NODE,
             "terminationGracePeriodSeconds": 1,
             "enableServiceLinks": false,
             "containers": [{ "name": container.container, "image": CLIENT_IMAGE }]

@@ -171,7 +171,9 @@ pub(super) fn delete(store: &ClusterStore, pod: &Value, grace_override: Option<u
     if !is_scheduled || is_finished(pod) || grace_seconds == 0 {
         store.remove(&key);
     } else {
-        store.update_uid(&key, &pod["metadata"]["uid"], |pod| mark_terminating(pod, grace_seconds));
+        store.update_if_same_uid(&key, &pod["metadata"]["uid"], |pod| {
+            mark_terminating(pod, grace_seconds)
+        });
     }
 }
 
@@ -179,7 +181,7 @@ pub(super) fn delete(store: &ClusterStore, pod: &Value, grace_override: Option<u
 fn mark_terminating(pod: &mut Value, grace_seconds: u64) {
     let previous = seconds_at(pod, "/metadata/deletionGracePeriodSeconds");
     if previous.is_none_or(|previous| grace_seconds < previous) {
-        pod["metadata"]["deletionTimestamp"] = clock::later(Duration::from_secs(grace_seconds));
+        pod["metadata"]["deletionTimestamp"] = clock::from_now(Duration::from_secs(grace_seconds));
         pod["metadata"]["deletionGracePeriodSeconds"] = json!(grace_seconds);
     }
 }

@@ -7,7 +7,7 @@ use super::{
     pods,
     store::ClusterStore,
 };
-use crate::manifest::network_policy::{NAME_SERVER, PolicyPod, port_ranges, protocol};
+use crate::manifest::network_policy::{DNS_POD, PolicyPod, port_ranges, protocol};
 use serde_json::Value;
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
@@ -36,14 +36,14 @@ impl<'a> AddressedPod<'a> {
 
 /// Returns the allowed traffic for each pod and direction that a policy isolates. Pods without an
 /// address are left out.
-pub(super) fn desired(store: &ClusterStore) -> Vec<Isolation> {
+pub(super) fn desired_isolations(store: &ClusterStore) -> Vec<Isolation> {
     let policies = store.list("NetworkPolicy", None);
     if policies.is_empty() {
         return Vec::new();
     }
     let pods = store.list("Pod", None);
     let namespaces = store.list("Namespace", None);
-    let addressed_pods = network_members(&pods, &namespaces);
+    let addressed_pods = pods_with_addresses(&pods, &namespaces);
 
     let mut isolations = Vec::new();
     for addressed_pod in &addressed_pods {
@@ -55,7 +55,7 @@ pub(super) fn desired(store: &ClusterStore) -> Vec<Isolation> {
 }
 
 /// Returns the unfinished pods that have an address, and a pod that stands for the DNS server.
-fn network_members<'a>(
+fn pods_with_addresses<'a>(
     all_pods: &'a [Arc<Value>],
     namespaces: &'a [Arc<Value>],
 ) -> Vec<AddressedPod<'a>> {
@@ -67,7 +67,7 @@ fn network_members<'a>(
             addressed_pods.push(AddressedPod::new(address, pod, namespaces));
         }
     }
-    addressed_pods.push(AddressedPod::new(Network::NAME_SERVER, &NAME_SERVER, namespaces));
+    addressed_pods.push(AddressedPod::new(Network::NAME_SERVER, &DNS_POD, namespaces));
     addressed_pods
 }
 

@@ -41,7 +41,7 @@ impl ServiceEndpoint {
 }
 
 /// Returns the forwarding rules and DNS records for the current objects.
-pub(super) fn desired(store: &ClusterStore) -> (Vec<ServiceRule>, Names) {
+pub(super) fn desired_rules_and_records(store: &ClusterStore) -> (Vec<ServiceRule>, Names) {
     let mut rules = Vec::new();
     let mut dns_records = Names::default();
 
@@ -205,7 +205,7 @@ fn add_service_records(
     }
 
     for endpoint in endpoints.iter().filter(|endpoint| endpoint.is_ready) {
-        let hostname = endpoint.hostname.clone().unwrap_or_else(|| dashed(endpoint.address));
+        let hostname = endpoint.hostname.clone().unwrap_or_else(|| as_dns_label(endpoint.address));
         let endpoint_domain = format!("{hostname}.{domain}").to_lowercase();
         dns_records.addresses.entry(endpoint_domain.clone()).or_default().push(endpoint.address);
 
@@ -227,7 +227,7 @@ fn add_service_records(
 fn add_pod_record(pod: &Value, dns_records: &mut Names) {
     let Ok(pod_ip) = text(pod, "/status/podIP").parse::<Ipv4Addr>() else { return };
     let namespace = text(pod, "/metadata/namespace");
-    let domain = format!("{}.{namespace}.pod.cluster.local", dashed(pod_ip));
+    let domain = format!("{}.{namespace}.pod.cluster.local", as_dns_label(pod_ip));
     dns_records.addresses.insert(domain, vec![pod_ip]);
 }
 
@@ -247,7 +247,7 @@ fn port_number(port: &Value) -> Option<u16> {
 }
 
 /// Writes an address as a DNS label, such as `10-244-0-2`.
-fn dashed(address: Ipv4Addr) -> String {
+fn as_dns_label(address: Ipv4Addr) -> String {
     address.to_string().replace('.', "-")
 }
 
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_cluster_ip_leads_to_ready_endpoints_only() {
-        let (rules, names) = desired(&store(
+        let (rules, names) = desired_rules_and_records(&store(
             &json!({ "clusterIP": "10.97.0.1" }),
             &json!([endpoint("10.244.0.2", true, false), endpoint("10.244.0.3", false, false)]),
         ));
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn without_a_ready_endpoint_one_that_still_serves_is_taken() {
-        let (rules, _) = desired(&store(
+        let (rules, _) = desired_rules_and_records(&store(
             &json!({ "clusterIP": "10.97.0.1" }),
             &json!([endpoint("10.244.0.2", true, true)]),
         ));
@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_headless_service_names_its_ready_pods() {
-        let (rules, names) = desired(&store(
+        let (rules, names) = desired_rules_and_records(&store(
             &json!({ "clusterIP": "None" }),
             &json!([endpoint("10.244.0.2", true, false)]),
         ));
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn an_external_name_is_an_alias() {
-        let (_, names) = desired(&store(
+        let (_, names) = desired_rules_and_records(&store(
             &json!({ "type": "ExternalName", "externalName": "redis.example.org" }),
             &json!([]),
         ));

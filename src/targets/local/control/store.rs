@@ -154,7 +154,7 @@ impl ClusterStore {
 
     /// Like [`ClusterStore::update`], but changes the object only if it has this UID. A newer
     /// object of the same name is left alone.
-    pub(super) fn update_uid(
+    pub(super) fn update_if_same_uid(
         &self,
         key: &ObjectKey,
         uid: &Value,

@@ -95,7 +95,7 @@ struct ServiceNetworkConfig {
 }
 
 async fn update_network(cluster: &LocalCluster, last_sent: &mut ServiceNetworkConfig) {
-    let (rules, dns_records) = service_network::desired(&cluster.store);
+    let (rules, dns_records) = service_network::desired_rules_and_records(&cluster.store);
 
     for address in service_network::host_addresses(&cluster.store) {
         if let Err(error) = cluster.network.add_host_address(address).await {

@@ -51,7 +51,11 @@ pub enum EnterError {
 }
 
 /// Turns a failure in a stage of entering the node into an error with a fitting remedy.
-pub(super) fn explain(stage: StartupStage, errno: Option<i32>, message: String) -> EnterError {
+pub(super) fn startup_error(
+    stage: StartupStage,
+    errno: Option<i32>,
+    message: String,
+) -> EnterError {
     let is_refused =
         matches!(errno.map(Errno::from_raw), Some(Errno::EPERM | Errno::EACCES | Errno::ENOSPC));
     match stage {

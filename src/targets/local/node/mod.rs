@@ -16,17 +16,17 @@ mod trial;
 pub use super::this_node::run_directory;
 use super::{
     id_map, keeper,
-    keeper::KeeperOrders,
+    keeper::KeeperArguments,
     process::{name_process, pid_of, read_start_time},
     run_directory::{self, RunDirectory},
     runtime::{cgroup, container, facts, syncs},
     scope, status,
     status::{InheritedPipe, StartupStage, StartupStatus},
-    this_node::{NODE, NODE_ARGUMENT, NodeOrders, ThisNode},
+    this_node::{NODE, NODE_ARGUMENT, NodeArguments, ThisNode},
 };
 use crate::base::open_files;
 pub use error::EnterError;
-use error::explain;
+use error::startup_error;
 use nix::{
     errno::Errno,
     mount::{MsFlags, mount},
@@ -50,7 +50,7 @@ use std::{
 pub(crate) use trial::trial;
 
 /// The hidden first argument of a keeper.
-const KEEPER: &str = "__keeper";
+const KEEPER_SUBCOMMAND: &str = "__keeper";
 
 /// The purpose for which a keeper is started.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,22 +74,22 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
     let rest: Vec<_> = arguments.collect();
 
     Some(match subcommand.to_str()? {
-        KEEPER => with_parsed_orders(&operand, |parsed| keeper::run(&parsed, &rest)),
-        trial::ROLE => trial::enter(),
-        NODE_ARGUMENT if rest == [trial::ROLE] => {
-            with_parsed_orders(&operand, |parsed| run_as_node(parsed, rest, |_| trial::report()))
+        KEEPER_SUBCOMMAND => with_parsed_json(&operand, |parsed| keeper::run(&parsed, &rest)),
+        trial::TRIAL_SUBCOMMAND => trial::enter(),
+        NODE_ARGUMENT if rest == [trial::TRIAL_SUBCOMMAND] => {
+            with_parsed_json(&operand, |parsed| run_as_node(parsed, rest, |_| trial::report()))
         }
-        NODE_ARGUMENT => with_parsed_orders(&operand, |parsed| run_as_node(parsed, rest, run)),
+        NODE_ARGUMENT => with_parsed_json(&operand, |parsed| run_as_node(parsed, rest, run)),
         container::INIT => container::init(&operand),
         container::EXEC => container::exec(&operand),
         cgroup::PROBE => cgroup::probe(&operand),
-        syncs::SYNCS => syncs::main(&operand, &rest),
+        syncs::SYNCS_SUBCOMMAND => syncs::main(&operand, &rest),
         _ => return None,
     })
 }
 
 /// Parses the JSON argument of an internal subcommand, and runs the subcommand with it.
-fn with_parsed_orders<T: serde::de::DeserializeOwned>(
+fn with_parsed_json<T: serde::de::DeserializeOwned>(
     json: &str,
     subcommand: impl FnOnce(T) -> ExitCode,
 ) -> ExitCode {
@@ -118,7 +118,7 @@ pub fn enter(arguments: Vec<OsString>) -> Result<ExitCode, EnterError> {
     if facts::nft().is_none() {
         return Err(EnterError::NoProgram { program: "nft", package: "nftables" });
     }
-    through_keeper(&arguments, KeeperTask::RunNode)
+    run_through_keeper(&arguments, KeeperTask::RunNode)
 }
 
 /// Removes the directories that killed runs left behind, and returns their paths.
@@ -129,7 +129,7 @@ pub fn enter(arguments: Vec<OsString>) -> Result<ExitCode, EnterError> {
 pub fn sweep_stale() -> Result<Vec<PathBuf>, EnterError> {
     let stale = list_stale();
     if !stale.is_empty() {
-        through_keeper(&[], KeeperTask::SweepStale)?;
+        run_through_keeper(&[], KeeperTask::SweepStale)?;
     }
     Ok(stale.into_iter().filter(|path| !path.exists()).collect())
 }
@@ -146,7 +146,7 @@ impl Scratch {
     /// # Errors
     /// Fails if there is no disk on which the folder can be created.
     pub fn create() -> io::Result<Self> {
-        let base = run_directory::base().map_err(io::Error::other)?;
+        let base = run_directory::choose_base().map_err(io::Error::other)?;
         RunDirectory::create(&base).map(|directory| Self(Some(directory)))
     }
 
@@ -169,25 +169,28 @@ impl Drop for Scratch {
 
 /// Returns the folder in which runs keep their volumes, or the reason why there is none.
 pub(crate) fn folder_of_runs() -> Result<PathBuf, String> {
-    run_directory::base()
+    run_directory::choose_base()
 }
 
 /// Returns the run directories whose keeper is gone.
 #[must_use]
 pub fn list_stale() -> Vec<PathBuf> {
-    run_directory::bases().iter().flat_map(|base| run_directory::stale(base)).collect()
+    run_directory::existing_bases()
+        .iter()
+        .flat_map(|base| run_directory::stale_directories(base))
+        .collect()
 }
 
 /// Returns the PID of the process that the user started, for `kill` in a terminal. Returns `None`
 /// outside the node.
 #[must_use]
 pub fn started_by_user() -> Option<i32> {
-    NODE.get().map(|node| node.orders.outer)
+    NODE.get().map(|node| node.arguments.outer)
 }
 
 /// Returns the node's PID as programs outside of its PID namespace see it.
 pub(super) fn outside_pid() -> Option<i32> {
-    NODE.get().and_then(|node| node.outer_pid)
+    NODE.get().and_then(|node| node.pid_outside_namespace)
 }
 
 /// Whether this process is the node.
@@ -203,12 +206,12 @@ fn failed_while<E: Into<io::Error>>(operation: &'static str) -> impl FnOnce(E) -
 
 /// Runs a node with these arguments under a keeper. For [`KeeperTask::SweepStale`], runs one keeper
 /// for each base instead.
-fn through_keeper(arguments: &[OsString], task: KeeperTask) -> Result<ExitCode, EnterError> {
+fn run_through_keeper(arguments: &[OsString], task: KeeperTask) -> Result<ExitCode, EnterError> {
     let only_sweeps = task == KeeperTask::SweepStale;
     let bases = if only_sweeps {
-        run_directory::bases()
+        run_directory::existing_bases()
     } else {
-        vec![run_directory::base().map_err(EnterError::RunDirectory)?]
+        vec![run_directory::choose_base().map_err(EnterError::RunDirectory)?]
     };
 
     let signals = awaited_signals();
@@ -239,7 +242,7 @@ fn run_keeper(
     // that its uid and gid maps are written.
     let status_pipe = InheritedPipe::from_child().map_err(failed_while("making a pipe"))?;
     let go_pipe = InheritedPipe::towards_child().map_err(failed_while("making a pipe"))?;
-    let keeper_arguments = KeeperOrders {
+    let keeper_arguments = KeeperArguments {
         status: status_pipe.child_fd(),
         go: go_pipe.child_fd(),
         outer: Pid::this().as_raw(),
@@ -267,14 +270,14 @@ fn run_keeper(
     if let Ok(Some(StartupStatus::Failed { stage, errno, message })) =
         status::read_status(&mut status_reader)
     {
-        return Err(explain(stage, errno, message));
+        return Err(startup_error(stage, errno, message));
     }
 
     match (exit_status.code(), exit_status.signal()) {
         (Some(code), _) => Ok(ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX))),
         (None, Some(signal)) if !only_sweeps => {
             // The killed keeper could not clean up, so a new one does.
-            through_keeper(&[], KeeperTask::SweepStale)?;
+            run_through_keeper(&[], KeeperTask::SweepStale)?;
             Err(EnterError::KeeperKilled(signal))
         }
         (None, signal) => Err(EnterError::KeeperKilled(signal.unwrap_or(0))),
@@ -282,12 +285,12 @@ fn run_keeper(
 }
 
 fn spawn_keeper(
-    keeper_arguments: &KeeperOrders,
+    keeper_arguments: &KeeperArguments,
     program_arguments: &[OsString],
 ) -> Result<Child, EnterError> {
     let json = serde_json::to_string(keeper_arguments).map_err(failed_while("writing orders"))?;
     let mut command = Command::new("/proc/self/exe");
-    command.arg(KEEPER).arg(json).args(program_arguments);
+    command.arg(KEEPER_SUBCOMMAND).arg(json).args(program_arguments);
 
     // The keeper gets its own process group, so that a signal from the terminal reaches the node
     // only once, through this process.
@@ -313,7 +316,7 @@ fn await_startup(
             Some(StartupStatus::Unshared) => {}
             Some(StartupStatus::Running) | None => return Ok(None),
             Some(StartupStatus::Failed { stage, errno, message }) => {
-                return Ok(Some(explain(stage, errno, message)));
+                return Ok(Some(startup_error(stage, errno, message)));
             }
         }
 
@@ -321,7 +324,7 @@ fn await_startup(
             Ok(reason) => reason,
             Err(error) => {
                 let message = format!("writing the id maps: {error}");
-                return Ok(Some(explain(
+                return Ok(Some(startup_error(
                     StartupStage::UserNamespace,
                     error.raw_os_error(),
                     message,
@@ -374,7 +377,7 @@ fn ignored_signal_mask() -> Option<u64> {
 
 /// Sets this process up as the node, reports the outcome to the outer process, and calls `run`.
 fn run_as_node(
-    node_arguments: NodeOrders,
+    node_arguments: NodeArguments,
     program_arguments: Vec<OsString>,
     run: fn(Vec<OsString>) -> ExitCode,
 ) -> ExitCode {
@@ -400,7 +403,7 @@ fn run_as_node(
     }
 
     // This cannot fail, because `dispatch` runs once per process.
-    let _ = NODE.set(ThisNode { orders: node_arguments, outer_pid: pid_outside_namespace });
+    let _ = NODE.set(ThisNode { arguments: node_arguments, pid_outside_namespace });
     status::write_status(&mut status_writer, &StartupStatus::Running);
     drop(status_writer);
     run(program_arguments)
@@ -408,7 +411,7 @@ fn run_as_node(
 
 /// Ties this process to the keeper, and gives it its own session, mounts and `/proc`. The error is
 /// the status to report to the outer process.
-fn set_up_node(node_arguments: &NodeOrders) -> Result<(), StartupStatus> {
+fn set_up_node(node_arguments: &NodeArguments) -> Result<(), StartupStatus> {
     set_pdeathsig(Signal::SIGKILL)
         .map_err(setup_failure(StartupStage::Start, "asking to die with the keeper"))?;
 

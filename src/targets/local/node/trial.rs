@@ -5,7 +5,7 @@
 //! does. It prints the features that work there as a JSON [`NamespaceTrial`], which the parent
 //! reads.
 
-use super::{super::runtime::facts, EnterError, KeeperTask, through_keeper};
+use super::{super::runtime::facts, EnterError, KeeperTask, run_through_keeper};
 use crate::base::host::pods::NamespaceTrial;
 use std::{
     io,
@@ -13,7 +13,7 @@ use std::{
 };
 
 /// The hidden subcommand that runs the trial.
-pub(super) const ROLE: &str = "__trial";
+pub(super) const TRIAL_SUBCOMMAND: &str = "__trial";
 
 /// Runs the trial in a new process, because only a single-threaded process can enter the node.
 pub(crate) fn trial() -> Option<NamespaceTrial> {
@@ -22,7 +22,7 @@ pub(crate) fn trial() -> Option<NamespaceTrial> {
 
 fn run_trial_process() -> Result<NamespaceTrial, String> {
     let output = Command::new("/proc/self/exe")
-        .arg(ROLE)
+        .arg(TRIAL_SUBCOMMAND)
         .stdin(Stdio::null())
         .output()
         .map_err(|error| error.to_string())?;
@@ -39,7 +39,7 @@ fn run_trial_process() -> Result<NamespaceTrial, String> {
 
 /// The entry point of the trial process. Enters the node, and prints the reason if that fails.
 pub(super) fn enter() -> ExitCode {
-    match through_keeper(&[ROLE.into()], KeeperTask::RunNode) {
+    match run_through_keeper(&[TRIAL_SUBCOMMAND.into()], KeeperTask::RunNode) {
         Ok(exit_code) => exit_code,
         Err(EnterError::Forbidden { what: reason, .. }) => {
             print(&NamespaceTrial::Refused { reason })

@@ -3,7 +3,7 @@
 //! The test run has one base cgroup. Each container with a memory limit gets a cgroup below it. The
 //! keeper, the process that cleans up after the run, removes the base.
 
-use super::super::{run_directory::CGROUPS, this_node};
+use super::super::{run_directory::CGROUPS_FILE, this_node};
 use std::{
     fs::{self, File},
     io::{self, Write},
@@ -81,7 +81,7 @@ fn try_create_base(path: &Path, version: HierarchyVersion) -> Result<(), String>
 
 /// Appends `path` to the run directory's list of cgroups to remove.
 fn record_for_cleanup(path: &Path) -> io::Result<()> {
-    let list_path = this_node::run_directory().join(CGROUPS);
+    let list_path = this_node::run_directory().join(CGROUPS_FILE);
     let mut list = File::options().create(true).append(true).open(list_path)?;
     list.write_all(format!("{}\n", path.display()).as_bytes())
 }

@@ -131,7 +131,11 @@ impl Network {
     pub async fn set_services(&self, rules: &[ServiceRule]) -> Result<(), TargetError> {
         let mut hosts = vec![HOST_GATEWAY];
         hosts.extend(self.lock_addresses().host_addresses.iter().copied());
-        self.load_rules("setting the Services", services::rules(rules, &hosts, Self::NODE)).await
+        self.load_rules(
+            "setting the Services",
+            services::services_script(rules, &hosts, Self::NODE),
+        )
+        .await
     }
 
     /// Adds an address to the hub. As with the gateway, a connection to it reaches a published port
@@ -180,7 +184,7 @@ impl Network {
 
     /// Loads nftables rules into the hub. `action` describes the change in an error message.
     async fn load_rules(&self, action: &str, rules: String) -> Result<(), TargetError> {
-        let loaded = self.hub.inside(move || services::load(&rules)).await;
+        let loaded = self.hub.inside(move || services::load_with_nft(&rules)).await;
         loaded.map_err(|error| network_error(action, &self.name, error))
     }
 
@@ -192,7 +196,7 @@ impl Network {
     pub async fn try_policies(&self) -> io::Result<()> {
         let mut rules = policies::rules("tried", &policies::example(), Self::NODE);
         rules.push_str(&links::delete_table_script("tried"));
-        self.hub.inside(move || services::load(&rules)).await
+        self.hub.inside(move || services::load_with_nft(&rules)).await
     }
 
     /// Replaces all DNS records at once.

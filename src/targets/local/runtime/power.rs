@@ -4,7 +4,7 @@
 //! data once they have ended. This file starts the tracer, and turns its reports into the state of
 //! a [`Disk`].
 
-use super::syncs::{SYNCS, TracerReport};
+use super::syncs::{SYNCS_SUBCOMMAND, TracerReport};
 use crate::targets::Disk;
 use std::{io, path::Path, process::Stdio, time::Instant};
 use tokio::{
@@ -15,7 +15,7 @@ use tokio::{
 
 fn tracer_command() -> Command {
     let mut command = Command::new("/proc/self/exe");
-    command.arg(SYNCS).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+    command.arg(SYNCS_SUBCOMMAND).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     command
 }
 
@@ -58,7 +58,7 @@ async fn follow_tracer(
     sender: watch::Sender<Disk>,
 ) {
     let mut stdin = tracer.stdin.take();
-    let hold_request = sender.borrow().hold.clone();
+    let hold_request = sender.borrow().block_syncs.clone();
     let _killed_when_dropped = tracer;
 
     // `dropped` is set by the last report: the number of discarded bytes, or an error.
@@ -91,7 +91,7 @@ fn apply_report(disk: &mut Disk, report: TracerReport) {
         TracerReport::SyncEnded => disk.has_synced = true,
         TracerReport::SyncHeld => {
             disk.syncing_since = Some(Instant::now());
-            disk.is_held = true;
+            disk.is_sync_blocked = true;
         }
         TracerReport::Dropped(bytes) => disk.dropped = Some(Ok(bytes)),
         TracerReport::Failed(reason) => disk.dropped = Some(Err(reason)),

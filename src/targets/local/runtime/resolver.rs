@@ -27,7 +27,7 @@ const UDP_LIMIT: usize = 512;
 /// The largest UDP query that is read, in bytes.
 const UDP_QUERY_LIMIT: usize = 4096;
 /// The longest chain of CNAME records that is followed.
-const ALIAS_LIMIT: usize = 8;
+const MAX_ALIAS_CHAIN: usize = 8;
 /// How long a TCP client may stay silent before its connection is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -222,7 +222,7 @@ fn find_records<'a>(
     let mut key = asked_name.to_owned();
     let mut owner = question.qname.clone().into_owned();
 
-    for _ in 0..ALIAS_LIMIT {
+    for _ in 0..MAX_ALIAS_CHAIN {
         let Some(target) = names.aliases.get(&key) else { break };
         let Some(target_name) = parse_name(target) else { break };
         records.push(new_record(&owner, RData::CNAME(CNAME(target_name.clone()))));

@@ -267,7 +267,7 @@ fn populate_etc(
     binds: &mut Vec<Mount>,
 ) -> io::Result<()> {
     let etc = layout.root.join("etc");
-    for (name, content) in skeleton::ETC.into_iter().chain([("hosts", DEFAULT_HOSTS)]) {
+    for (name, content) in skeleton::ETC_FILES.into_iter().chain([("hosts", DEFAULT_HOSTS)]) {
         if !spec.root.files.contains_key(&Path::new("/etc").join(name)) {
             write_file(&etc.join(name), content.as_bytes(), 0o644)?;
         }
@@ -343,7 +343,7 @@ fn install_programs(
         let directory_mount = program_directory_mount(&program, spec);
         let directory = directory_mount.as_ref().map(|mount| mount.source.as_path());
         // A Python script needs its virtual environment at the original path.
-        let python_folders = virtual_env::folders_for(&program, directory);
+        let python_folders = virtual_env::required_folders(&program, directory);
 
         if !is_runnable_by_all(directory, &program)? {
             copy_program(program, target_on_disk, &mut copies)?;

@@ -50,7 +50,11 @@ struct ServiceChains {
 ///   drop the packet from its own address as forged.
 /// * A connection to a published port of a Compose container comes from the gateway, as in Docker.
 ///   `hosts` are the addresses of the Compose host.
-pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr) -> String {
+pub(super) fn services_script(
+    services: &[ServiceRule],
+    hosts: &[Ipv4Addr],
+    node: Ipv4Addr,
+) -> String {
     let mut service_chains = ServiceChains::default();
     for (number, service) in services.iter().enumerate() {
         service_chains.add(number, service);
@@ -213,7 +217,7 @@ fn refusal_rules() -> String {
 }
 
 /// Loads rules into the network namespace of this thread. Blocks for a few milliseconds.
-pub(super) fn load(rules: &str) -> io::Result<()> {
+pub(super) fn load_with_nft(rules: &str) -> io::Result<()> {
     let program = super::facts::nft()
         .ok_or_else(|| io::Error::other("nft is not installed (package nftables)"))?;
     let mut nft = Command::new(program)
@@ -251,7 +255,7 @@ mod tests {
 
     #[test]
     fn a_service_without_endpoints_has_no_rule_but_the_refusal() {
-        let rules = rules(&[service(&[])], &[], NODE);
+        let rules = services_script(&[service(&[])], &[], NODE);
         assert!(!rules.contains("10.96.1.1"), "{rules}");
         assert!(rules.contains("reject with tcp reset"));
     }
@@ -260,8 +264,8 @@ mod tests {
     fn several_endpoints_are_chosen_at_random_and_one_directly() {
         let one = (Ipv4Addr::new(10, 244, 0, 2), 6379);
         let two = (Ipv4Addr::new(10, 244, 0, 3), 6379);
-        assert!(rules(&[service(&[one])], &[], NODE).contains("dnat to 10.244.0.2:6379"));
-        let several = rules(&[service(&[one, two])], &[], NODE);
+        assert!(services_script(&[service(&[one])], &[], NODE).contains("dnat to 10.244.0.2:6379"));
+        let several = services_script(&[service(&[one, two])], &[], NODE);
         assert!(
             several.contains(
                 "numgen random mod 2 map { 0 : 10.244.0.2 . 6379, 1 : 10.244.0.3 . 6379 }"
@@ -278,7 +282,7 @@ mod tests {
     fn of_two_rules_for_one_place_the_first_stands() {
         let first = service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]);
         let second = service(&[(Ipv4Addr::new(10, 244, 0, 3), 1)]);
-        let rules = rules(&[first, second], &[], NODE);
+        let rules = services_script(&[first, second], &[], NODE);
         assert!(rules.contains("10.244.0.2") && !rules.contains("10.244.0.3"), "{rules}");
     }
 
@@ -288,7 +292,7 @@ mod tests {
         let published =
             ServiceRule { address: Some(host), ..service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]) };
         assert!(
-            rules(&[published], &[HOST_GATEWAY, host], NODE)
+            services_script(&[published], &[HOST_GATEWAY, host], NODE)
                 .contains("ct original ip daddr 192.0.2.7 snat to 172.17.0.1\n")
         );
     }
@@ -297,6 +301,6 @@ mod tests {
     fn a_headless_service_has_no_rule() {
         let headless =
             ServiceRule { address: None, ..service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]) };
-        assert_eq!(rules(&[headless], &[], NODE), rules(&[], &[], NODE));
+        assert_eq!(services_script(&[headless], &[], NODE), services_script(&[], &[], NODE));
     }
 }

@@ -31,7 +31,7 @@ use std::{
 };
 
 /// The hidden subcommand. Without a volume, it only tests whether tracing is allowed.
-pub(in crate::targets::local) const SYNCS: &str = "__syncs";
+pub(in crate::targets::local) const SYNCS_SUBCOMMAND: &str = "__syncs";
 
 /// One JSON line of the tracer's output.
 #[derive(Debug, Serialize, Deserialize)]
@@ -78,7 +78,7 @@ struct SystemCall {
     result: u64,
 }
 
-/// The entry point of [`SYNCS`].
+/// The entry point of [`SYNCS_SUBCOMMAND`].
 pub(in crate::targets::local) fn main(volume: &str, pids: &[OsString]) -> ExitCode {
     let dropped_bytes = if volume.is_empty() {
         ptrace::traceme().map(|()| 0).map_err(io::Error::from)

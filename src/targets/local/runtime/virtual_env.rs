@@ -17,7 +17,7 @@ const MAX_LINKS: usize = 40;
 ///
 /// `folder` is the folder that is mounted with the script, if any. An environment counts if the
 /// script's first line names it, if it is that folder, or if it is directly inside that folder.
-pub(super) fn folders_for(script: &Path, folder: Option<&Path>) -> Vec<PathBuf> {
+pub(super) fn required_folders(script: &Path, folder: Option<&Path>) -> Vec<PathBuf> {
     let Some(interpreter) = interpreter_of(script) else { return Vec::new() };
 
     let mut candidates = Vec::new();

@@ -48,7 +48,7 @@ impl HostCall {
         // mounted scripts that the start may run in a way that cannot be followed.
         let possible_commands = Script::read_up_to(set, container)
             .pop()
-            .map(|script| script.possible)
+            .map(|script| script.possible_at_start)
             .unwrap_or_default();
 
         let mut calls = Vec::new();
@@ -69,7 +69,7 @@ impl HostCall {
         is_certain: bool,
     ) -> Vec<Self> {
         // The commands of a script that could be read are listed by themselves.
-        let calls_known_script = command.is_followed;
+        let calls_known_script = command.calls_recorded_script;
         if calls_known_script {
             return Vec::new();
         }
@@ -88,13 +88,13 @@ impl HostCall {
     }
 
     /// Whether the host is this Service, at any port.
-    pub(crate) fn names(&self, service: &ServicePort) -> bool {
+    pub(crate) fn names_service(&self, service: &ServicePort) -> bool {
         leads_to(&self.host, &service.key, service.headless, &self.workload.namespace)
     }
 }
 
 fn is_redis_tool(command: &ScriptCommand) -> bool {
-    command.is_redis_cli() || products::is_redis_with(command.program(), "-benchmark")
+    command.is_redis_cli() || products::is_redis_with_suffix(command.program(), "-benchmark")
 }
 
 fn is_network_tool(command: &ScriptCommand) -> bool {

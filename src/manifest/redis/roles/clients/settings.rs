@@ -17,7 +17,7 @@ use std::collections::HashMap;
 
 /// Files with these endings are read as config files. Source code is not read, because the values
 /// in it are only fallbacks.
-const CONFIG_FILES: [&str; 9] =
+const CONFIG_FILE_ENDINGS: [&str; 9] =
     [".properties", ".yaml", ".yml", ".json", ".toml", ".ini", ".env", ".conf", ".cfg"];
 
 /// Words in a file name that show that the file is for one environment only, or is an example.
@@ -343,7 +343,7 @@ struct ConfigEntry {
 /// Returns the entries of a config file. Any other file of one line is a single entry, whose key is
 /// the file name.
 fn file_entries(name: &str, content: &str) -> Vec<ConfigEntry> {
-    if CONFIG_FILES.iter().any(|ending| name.ends_with(ending)) {
+    if CONFIG_FILE_ENDINGS.iter().any(|ending| name.ends_with(ending)) {
         return entries(content);
     }
 

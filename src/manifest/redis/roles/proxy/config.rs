@@ -3,7 +3,7 @@
 
 use crate::manifest::object::{
     json::{every_text, has, list, text},
-    workload::number,
+    workload::as_port_number,
     yaml,
 };
 use serde_json::Value;
@@ -255,7 +255,7 @@ fn envoy_port(listener: &Value, cluster_name: &str) -> Option<ListeningPort> {
     }
 
     Some(ListeningPort {
-        number: number(&listener["address"]["socket_address"]["port_value"])?,
+        number: as_port_number(&listener["address"]["socket_address"]["port_value"])?,
         terminates_tls: has(listener, "/filter_chains/0/transport_socket"),
     })
 }
@@ -268,7 +268,7 @@ fn envoy_upstreams(cluster: &Value) -> Vec<Upstream> {
         for endpoint in list(group, "/lb_endpoints") {
             let address = &endpoint["endpoint"]["address"]["socket_address"];
             upstreams.push(Upstream {
-                port: number(&address["port_value"]),
+                port: as_port_number(&address["port_value"]),
                 ..Upstream::parse(text(address, "/address"), tls)
             });
         }

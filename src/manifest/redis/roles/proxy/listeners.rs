@@ -90,7 +90,7 @@ impl RedisListener {
     }
 
     /// Whether it listens on this port, or its ports are unknown.
-    pub(crate) fn may_have(&self, port: u16) -> bool {
+    pub(crate) fn may_listen_on(&self, port: u16) -> bool {
         self.ports.is_empty() || self.ports.contains(&port)
     }
 }
@@ -136,7 +136,8 @@ impl<'s> ForwardingRule<'s> {
             .iter()
             .flat_map(|port| selectors::services(set, &workload, *port, uses_tls));
         let service_ports: Vec<u16> = services.map(|service| service.port).collect();
-        let is_backend_port = |port: u16| backend.may_have(port) || service_ports.contains(&port);
+        let is_backend_port =
+            |port: u16| backend.may_listen_on(port) || service_ports.contains(&port);
 
         upstreams
             .iter()

@@ -66,14 +66,14 @@ impl ScriptReader<'_> {
     ) -> TextParts {
         // Keywords, assignments and wrappers are taken off the front until the program is reached.
         while let Some((first, place)) = words.first().cloned() {
-            self.recorder.keyword(&first);
+            self.recorder.record_keyword(&first);
             if first == "{" {
                 self.group_outputs.push(TextParts::new());
             } else if first == "}" {
                 return self.close_group();
             } else if let Some((target, value)) = split_assignment(&first) {
                 self.assign(target, value);
-                self.recorder.assignment(&words[..1]);
+                self.recorder.record_assignment(&words[..1]);
             } else if let Some(operands) = wrapper_operands(file_name(&first)) {
                 words = wrapped_command(words, operands);
                 continue;
@@ -120,7 +120,7 @@ impl ScriptReader<'_> {
         input: TextParts,
         is_in_background: bool,
     ) -> TextParts {
-        self.recorder.command(&words, &input, self.directory.as_ref());
+        self.recorder.record_command(&words, &input, self.directory.as_ref());
 
         let name = file_name(path);
         match name {
@@ -260,8 +260,8 @@ impl ScriptReader<'_> {
         let is_sentinel = words.iter().any(|(word, _)| word == "--sentinel");
         let is_daemon =
             words.windows(2).any(|pair| pair[0].0 == "--daemonize" && pair[1].0 == "yes");
-        self.servers.push(ServerLaunch {
-            runs: if is_sentinel { StartedProgram::Sentinel } else { server },
+        self.launches.push(ServerLaunch {
+            program: if is_sentinel { StartedProgram::Sentinel } else { server },
             arguments: words,
             place: place.clone(),
             input,
@@ -349,9 +349,9 @@ fn looks_like_program(word: &str) -> bool {
 /// Returns whether a program is Redis or Sentinel, or `None` if it is neither.
 pub(super) fn server_kind(program: &str) -> Option<StartedProgram> {
     let name = file_name(program);
-    if products::is_redis_with(name, "-server") || name == "redis-stack-server" {
+    if products::is_redis_with_suffix(name, "-server") || name == "redis-stack-server" {
         Some(StartedProgram::Redis)
-    } else if products::is_redis_with(name, "-sentinel") {
+    } else if products::is_redis_with_suffix(name, "-sentinel") {
         Some(StartedProgram::Sentinel)
     } else {
         None

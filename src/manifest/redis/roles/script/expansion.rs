@@ -141,7 +141,7 @@ impl ScriptReader<'_> {
 
     /// Returns the value of a variable, and records that the current command reads it.
     pub(super) fn variable_value(&mut self, name: &str) -> String {
-        self.recorder.variable(name);
+        self.recorder.record_variable(name);
         match self.variables.get(name) {
             Some(value) => value.clone(),
             None if self.image_sets_variables => mark_unresolved(name),

@@ -18,7 +18,9 @@ mod text;
 
 use super::{
     disk::{ContainerDisk, TextParts, WrittenFiles},
-    unresolved::{CLOSE, OPEN, has_unresolved_part, mark_unresolved, without_marks},
+    unresolved::{
+        UNRESOLVED_END, UNRESOLVED_START, has_unresolved_part, mark_unresolved, without_marks,
+    },
 };
 use crate::manifest::{
     Place,
@@ -90,7 +92,7 @@ pub(crate) fn with_arguments(script: &str, program: StartedProgram, words: &str)
 /// A command by which a container may start Redis or Sentinel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ServerLaunch {
-    pub(super) runs: StartedProgram,
+    pub(super) program: StartedProgram,
     /// The words after the program's name.
     pub(super) arguments: Vec<ScriptWord>,
     pub(super) place: Place,
@@ -116,7 +118,7 @@ pub(super) struct ScriptReader<'r> {
     /// of that name.
     pub(super) entrypoint_starts_redis: bool,
     /// The commands found so far that start a server.
-    pub(super) servers: Vec<ServerLaunch>,
+    pub(super) launches: Vec<ServerLaunch>,
     /// The scripts and unknown programs that are called, but that no manifest holds.
     pub(super) missing_scripts: Vec<ScriptWord>,
     /// The positional parameters: `$1`, `$2` and so on.
@@ -209,7 +211,7 @@ impl<'r> ScriptReader<'r> {
             variables: environment,
             image_sets_variables: image_may_set_variables,
             entrypoint_starts_redis: true,
-            servers: Vec::new(),
+            launches: Vec::new(),
             missing_scripts: Vec::new(),
             arguments: Vec::new(),
             arrays: BTreeMap::new(),
@@ -338,7 +340,7 @@ impl<'r> ScriptReader<'r> {
                 '(' => {
                     cursor.skip(1);
                     open_subshells += 1;
-                    self.recorder.keyword("{");
+                    self.recorder.record_keyword("{");
                     self.group_outputs.push(TextParts::new());
                 }
                 ')' if open_subshells > 0 => {
@@ -422,9 +424,9 @@ impl<'r> ScriptReader<'r> {
             }
         }
 
-        self.recorder.assignment(&items[first_new..]);
+        self.recorder.record_assignment(&items[first_new..]);
         let is_piped = false;
-        self.recorder.end(is_piped, None);
+        self.recorder.end_command(is_piped, None);
         self.arrays.insert(name.to_owned(), items);
     }
 
@@ -484,22 +486,22 @@ impl<'r> ScriptReader<'r> {
         if words.is_empty() && output_path.is_some() {
             // A redirection alone empties its file, as `: > file` does.
             let no_op = [(":".to_owned(), Place::default())];
-            self.recorder.command(&no_op, &[], self.directory.as_ref());
+            self.recorder.record_command(&no_op, &[], self.directory.as_ref());
             let feeds_pipe = false;
-            self.recorder.end(feeds_pipe, output_path);
+            self.recorder.end_command(feeds_pipe, output_path);
         }
         let (_, place) = words.first().cloned()?;
         if !self.try_spend(&words) {
             return None;
         }
 
-        let first_new_server = self.servers.len();
+        let first_new_server = self.launches.len();
         let forks = is_piped || is_in_background || !stays_in_process(&words);
         let mut printed = self.run(words, input, is_in_background);
-        self.recorder.end(is_piped, output_path);
+        self.recorder.end_command(is_piped, output_path);
         // The shell stays between a child process and the container's signals.
         if forks {
-            for server in &mut self.servers[first_new_server..] {
+            for server in &mut self.launches[first_new_server..] {
                 server.parent = server.parent.max(parent);
             }
         }
@@ -517,8 +519,8 @@ impl<'r> ScriptReader<'r> {
             group_output.extend(printed);
         }
 
-        let server = self.servers.get(first_new_server)?;
-        Some(ServerSpans { runs: server.runs, spans })
+        let server = self.launches.get(first_new_server)?;
+        Some(ServerSpans { runs: server.program, spans })
     }
 }
 

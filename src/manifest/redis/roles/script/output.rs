@@ -4,7 +4,9 @@
 //! Scripts are read and not run. A part of a text whose value only the running container knows is
 //! called unresolved, and is enclosed in marker characters.
 
-use super::{CLOSE, OPEN, ScriptReader, ScriptWord, TextParts, mark_unresolved};
+use super::{
+    ScriptReader, ScriptWord, TextParts, UNRESOLVED_END, UNRESOLVED_START, mark_unresolved,
+};
 use crate::manifest::{
     Place,
     object::guard::{Cost, Guard},
@@ -186,8 +188,8 @@ impl SedSubstitution {
         let mut fields = vec![String::new()];
         let mut is_unresolved = false;
         while let Some(letter) = letters.next() {
-            if letter == OPEN || letter == CLOSE {
-                is_unresolved = letter == OPEN;
+            if letter == UNRESOLVED_START || letter == UNRESOLVED_END {
+                is_unresolved = letter == UNRESOLVED_START;
             }
 
             let field = fields.last_mut()?;
@@ -219,7 +221,7 @@ fn literal_match(pattern: &str) -> Option<String> {
     while let Some(letter) = letters.next() {
         text.push(match letter {
             '\\' => letters.next().filter(|next| "$.*[]/{}".contains(*next))?,
-            '*' | '[' | '^' | OPEN => return None,
+            '*' | '[' | '^' | UNRESOLVED_START => return None,
             '$' if letters.as_str().is_empty() => return None,
             letter => letter,
         });
@@ -271,7 +273,7 @@ fn escape_letters(text: &str, letters: &str) -> String {
 /// `None` if the expression may affect any line.
 fn with_unknown_lines(text: &str, expression: &str) -> Option<String> {
     let SedSubstitution { pattern, replacement } = SedSubstitution::parse(expression)?;
-    if pattern.contains(['|', OPEN]) || replacement.contains("\\n") {
+    if pattern.contains(['|', UNRESOLVED_START]) || replacement.contains("\\n") {
         return None;
     }
     let keyword = required_keyword(&pattern)?;

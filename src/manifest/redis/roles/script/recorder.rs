@@ -30,7 +30,7 @@ pub(crate) struct ScriptCommand {
     /// The variables that it reads.
     pub(crate) variables: Vec<String>,
     /// Whether it calls a script or a function whose commands are recorded too.
-    pub(crate) is_followed: bool,
+    pub(crate) calls_recorded_script: bool,
     /// The innermost branch of an `if` or a `case` that it is in. Each branch of a script has its
     /// own number.
     pub(crate) branch: Option<usize>,
@@ -54,7 +54,7 @@ impl ScriptCommand {
     }
 
     pub(crate) fn is_redis_cli(&self) -> bool {
-        products::is_redis_with(self.program(), "-cli")
+        products::is_redis_with_suffix(self.program(), "-cli")
     }
 
     /// Returns the command line and the input as lines, without comments.
@@ -65,7 +65,7 @@ impl ScriptCommand {
 
     /// Whether the command line or the input has these whole words in a row. They may be within an
     /// argument, such as the expression of `sed`.
-    pub(crate) fn is_given(&self, words: &str) -> bool {
+    pub(crate) fn contains_words(&self, words: &str) -> bool {
         self.lines().iter().any(|line| has_words(line, words))
     }
 
@@ -75,11 +75,11 @@ impl ScriptCommand {
 
     fn is_tee_to_log(&self) -> bool {
         self.program() == "tee"
-            && self.arguments().iter().all(|word| word.starts_with('-') || is_log(word))
+            && self.arguments().iter().all(|word| word.starts_with('-') || is_log_path(word))
     }
 }
 
-fn is_log(path: &str) -> bool {
+fn is_log_path(path: &str) -> bool {
     path.ends_with(".log")
         || ["/dev/std", "/dev/null", "/proc/"].iter().any(|prefix| path.starts_with(prefix))
 }
@@ -139,7 +139,7 @@ impl CommandRecorder {
     }
 
     /// Opens and closes the branches and blocks that this leading word of a command delimits.
-    pub(super) fn keyword(&mut self, word: &str) {
+    pub(super) fn record_keyword(&mut self, word: &str) {
         self.track_branches(word);
         self.track_blocks(word);
     }
@@ -177,14 +177,14 @@ impl CommandRecorder {
     }
 
     /// Records that the current command reads this variable.
-    pub(super) fn variable(&mut self, name: &str) {
+    pub(super) fn record_variable(&mut self, name: &str) {
         if self.is_on {
             self.current.variables.push(name.to_owned());
         }
     }
 
     /// Records an assignment as an `export` command with these arguments.
-    pub(super) fn assignment(&mut self, words: &[ScriptWord]) {
+    pub(super) fn record_assignment(&mut self, words: &[ScriptWord]) {
         if !self.is_on {
             return;
         }
@@ -192,11 +192,11 @@ impl CommandRecorder {
 
         let mut export = vec![("export".to_owned(), place.clone())];
         export.extend_from_slice(words);
-        self.command(&export, &[], None);
+        self.record_command(&export, &[], None);
     }
 
     /// Records the words of the current command.
-    pub(super) fn command(
+    pub(super) fn record_command(
         &mut self,
         words: &[ScriptWord],
         input: &[ScriptWord],
@@ -224,7 +224,7 @@ impl CommandRecorder {
         // `function NAME {` is read as one command.
         if first_word == "function" {
             self.next_function = command.arguments().first().cloned();
-            self.keyword(command.arguments().get(1).map_or("", String::as_str));
+            self.record_keyword(command.arguments().get(1).map_or("", String::as_str));
         }
 
         // In `echo … | tee x.log`, the pipe does not count as capturing the output.
@@ -247,8 +247,8 @@ impl CommandRecorder {
     }
 
     /// Ends the current command, whose output goes to a pipe, to a file, or to neither.
-    pub(super) fn end(&mut self, is_piped: bool, file: Option<&str>) {
-        let file = file.filter(|path| !is_log(path));
+    pub(super) fn end_command(&mut self, is_piped: bool, file: Option<&str>) {
+        let file = file.filter(|path| !is_log_path(path));
         let ended = self.begin_next_command();
         if is_piped || file.is_some() {
             self.mark_captured(ended.first_included..self.commands.len());
@@ -266,7 +266,7 @@ impl CommandRecorder {
     pub(super) fn enter(&mut self) -> CurrentCommand {
         if let Some(index) = self.current.index {
             let caller = &mut self.commands[index];
-            caller.is_followed = true;
+            caller.calls_recorded_script = true;
             caller.words.truncate(1);
         }
         self.begin_next_command()
@@ -314,7 +314,7 @@ impl CommandRecorder {
         for index in (0..self.commands.len()).rev() {
             let call = &mut self.commands[index];
             let Some(body) = self.functions.get(call.program()).cloned() else { continue };
-            call.is_followed = true;
+            call.calls_recorded_script = true;
             if call.is_captured && captured_functions.insert(call.program().to_owned()) {
                 self.mark_captured(body);
             }

@@ -20,7 +20,7 @@ fn read(script: &str, image_sets: bool) -> (Vec<ServerLaunch>, Vec<String>) {
         path: path.into(),
         content: content.into(),
         place: Place::of_file("file"),
-        from: None,
+        source: None,
     });
     let mut written = WrittenFiles::new();
     let known = BTreeMap::from([
@@ -38,7 +38,7 @@ fn read(script: &str, image_sets: bool) -> (Vec<ServerLaunch>, Vec<String>) {
             .map(|word| (word.to_owned(), place.clone()))
             .to_vec(),
     );
-    (reader.servers, reader.missing_scripts.into_iter().map(|(what, _)| what).collect())
+    (reader.launches, reader.missing_scripts.into_iter().map(|(what, _)| what).collect())
 }
 
 #[rstest]

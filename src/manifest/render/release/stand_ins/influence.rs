@@ -148,28 +148,31 @@ fn action_depends_on(
     values_prefix: &str,
     stand_in: &ValueStandIn,
 ) -> bool {
-    let uses_stand_in = action
-        .values
-        .iter()
-        .any(|json_pointer| covers(action, &in_top_chart(values_prefix, json_pointer), stand_in));
+    let uses_stand_in = action.values.iter().any(|json_pointer| {
+        usage_covers_stand_in(action, &in_top_chart(values_prefix, json_pointer), stand_in)
+    });
     if !uses_stand_in {
         return false;
     }
 
-    let is_switch = last_key(&stand_in.at).to_lowercase().contains("enable");
+    let is_switch = last_key(&stand_in.pointer).to_lowercase().contains("enable");
     let is_required_text = stand_in.is_marker && stand_in.is_required && !is_switch;
     !is_required_text || action.calls(&OPAQUE_FUNCTIONS)
 }
 
 /// Whether an action that uses the value at `used_pointer` thereby uses the stand-in.
-fn covers(action: &TemplateAction<'_>, used_pointer: &str, stand_in: &ValueStandIn) -> bool {
+fn usage_covers_stand_in(
+    action: &TemplateAction<'_>,
+    used_pointer: &str,
+    stand_in: &ValueStandIn,
+) -> bool {
     let used_prefix = format!("{used_pointer}/");
-    if used_prefix.starts_with(&format!("{}/", stand_in.at)) {
+    if used_prefix.starts_with(&format!("{}/", stand_in.pointer)) {
         return true;
     }
 
     // The stand-in may be in a map that is printed as a whole.
-    let is_in_used_map = stand_in.at.starts_with(&used_prefix);
+    let is_in_used_map = stand_in.pointer.starts_with(&used_prefix);
     !stand_in.is_marker && is_in_used_map && action.calls(&["toYaml", "toJson", "range"])
 }
 

@@ -25,13 +25,13 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefix of each marker, except for those that replace a password.
-pub(in crate::manifest) const MARKER: &str = "stand-in-";
+pub(in crate::manifest) const STAND_IN_PREFIX: &str = "stand-in-";
 
 /// A made-up value for one key of a chart.
 #[derive(Debug)]
 pub(super) struct ValueStandIn {
     /// The JSON pointer to the value.
-    at: String,
+    pointer: String,
     value: Value,
     /// Whether the value is a marker: a text that can be found again in the rendered objects.
     is_marker: bool,
@@ -42,13 +42,13 @@ pub(super) struct ValueStandIn {
 
 impl ValueStandIn {
     fn key(&self) -> String {
-        pointer::dotted(&Value::Null, &self.at)
+        pointer::dotted(&Value::Null, &self.pointer)
     }
 
     /// Whether this stands in for a password. Any password does for a test, and the rules that
     /// check manifests recognise the made-up one.
     fn is_password(&self) -> bool {
-        self.is_marker && is_password_at(&self.at)
+        self.is_marker && is_password_at(&self.pointer)
     }
 
     fn appears_in(&self, text: &str) -> bool {
@@ -63,7 +63,7 @@ pub(super) struct ValueStandIns(BTreeMap<String, ValueStandIn>);
 impl ValueStandIns {
     /// Adds a stand-in, which replaces an earlier one for the same value.
     pub(super) fn put(&mut self, stand_in: ValueStandIn) {
-        self.0.insert(stand_in.at.clone(), stand_in);
+        self.0.insert(stand_in.pointer.clone(), stand_in);
     }
 
     /// Adds a stand-in for each password that is empty in the chart's merged values.
@@ -72,7 +72,7 @@ impl ValueStandIns {
             if is_password_at(&json_pointer) && value == "" {
                 let value = STAND_IN_PASSWORD.into();
                 self.put(ValueStandIn {
-                    at: json_pointer,
+                    pointer: json_pointer,
                     value,
                     is_marker: true,
                     is_required: true,
@@ -88,7 +88,7 @@ impl ValueStandIns {
 
     /// Returns the JSON pointer and the value of each stand-in, to be set in the chart's values.
     pub(super) fn changes(&self) -> Vec<ValueChange> {
-        self.0.values().map(|stand_in| (stand_in.at.clone(), stand_in.value.clone())).collect()
+        self.0.values().map(|stand_in| (stand_in.pointer.clone(), stand_in.value.clone())).collect()
     }
 
     /// Returns the key of a stand-in that may decide what a Redis among the rendered objects does,
@@ -135,7 +135,7 @@ impl ValueStandIns {
 
     /// Replaces each marker in the objects with a variable such as `${values.auth.user}`, so that
     /// no rule takes it for a real value. Passwords, names and labels stay as they are.
-    pub(super) fn make_unknown(&self, objects: &mut [Object]) {
+    pub(super) fn replace_markers_with_variables(&self, objects: &mut [Object]) {
         if self.0.is_empty() {
             return;
         }

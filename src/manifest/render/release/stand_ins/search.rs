@@ -5,7 +5,9 @@
 //! The error comes either from the chart's `values.schema.json` or from a template. The caller adds
 //! the proposed stand-in and runs Helm again, until the chart renders or no proposal is left.
 
-use super::{MARKER, ValueStandIn, actions, actions::TemplateAction, in_top_chart, is_password_at};
+use super::{
+    STAND_IN_PREFIX, ValueStandIn, actions, actions::TemplateAction, in_top_chart, is_password_at,
+};
 use crate::{
     base::trust::Trust,
     manifest::{
@@ -53,7 +55,7 @@ pub(in crate::manifest::render::release) struct StandInSearch<'c> {
 /// A value that an error may be about.
 struct SuspectValue {
     /// The JSON pointer to the value.
-    at: String,
+    pointer: String,
     /// Whether the chart needs exactly this value, so that no other would do.
     is_required: bool,
 }
@@ -115,16 +117,16 @@ impl<'c> StandInSearch<'c> {
         } else {
             self.suspects_in_template_error(error)
         };
-        suspects.retain(|suspect| self.is_unset(&suspect.at));
+        suspects.retain(|suspect| self.is_unset(&suspect.pointer));
         // Required values come first. Where the chart offers a choice, a password changes the
         // least.
-        suspects.sort_by_key(|suspect| (!suspect.is_required, !is_password_at(&suspect.at)));
+        suspects.sort_by_key(|suspect| (!suspect.is_required, !is_password_at(&suspect.pointer)));
 
-        for SuspectValue { at: json_pointer, is_required } in suspects {
+        for SuspectValue { pointer: json_pointer, is_required } in suspects {
             let proposals = self.proposals(&json_pointer).into_iter();
             let untried = self.untried.entry(json_pointer.clone()).or_insert(proposals);
             if let Some(StandInProposal { value, is_marker }) = untried.next() {
-                return Some(ValueStandIn { at: json_pointer, value, is_marker, is_required });
+                return Some(ValueStandIn { pointer: json_pointer, value, is_marker, is_required });
             }
         }
         None
@@ -177,7 +179,7 @@ impl<'c> StandInSearch<'c> {
             let key = word.trim_matches('.').trim_start_matches("Values.");
             let json_pointer = in_top_chart(&prefix, &key_to_pointer(key));
             if pointer::get(&self.values, &json_pointer).is_some() {
-                suspects.push(SuspectValue { at: json_pointer, is_required: false });
+                suspects.push(SuspectValue { pointer: json_pointer, is_required: false });
             }
         }
         suspects
@@ -203,7 +205,7 @@ impl<'c> StandInSearch<'c> {
                 || is_password_at(pointer_in_subchart)
                 || self.untried.contains_key(&json_pointer)
             {
-                suspects.push(SuspectValue { at: json_pointer, is_required });
+                suspects.push(SuspectValue { pointer: json_pointer, is_required });
             }
         }
         suspects
@@ -222,7 +224,7 @@ impl<'c> StandInSearch<'c> {
             }
             for json_pointer in &refused {
                 suspects.push(SuspectValue {
-                    at: format!("{prefix}{json_pointer}"),
+                    pointer: format!("{prefix}{json_pointer}"),
                     is_required: true,
                 });
             }
@@ -244,7 +246,7 @@ impl<'c> StandInSearch<'c> {
         let text = if is_password_at(json_pointer) {
             STAND_IN_PASSWORD.to_owned()
         } else {
-            format!("{MARKER}{:02}", self.untried.len())
+            format!("{STAND_IN_PREFIX}{:02}", self.untried.len())
         };
         let min_length = schema["minLength"].as_u64().unwrap_or(0).min(MAX_MARKER_LENGTH);
         let min_length = usize::try_from(min_length).unwrap_or(0);
@@ -368,7 +370,7 @@ fn read_examples(chart: &Chart, trust: &Trust) -> Vec<Value> {
     let Some(folder) = chart.folder() else { return Vec::new() };
     let mut examples = Vec::new();
     for file in example_files(folder) {
-        if trust.is_inside(&file)
+        if trust.is_inside_repository(&file)
             && let Ok(document) = values::read(&file, trust.root())
         {
             examples.push(document.json);

@@ -159,7 +159,7 @@ impl Variables {
         substitution.replace_in_value(&mut object.json, "")?;
         let Substitution { retyped, unset, .. } = substitution;
 
-        for UnsetVariableUse { name, at: json_pointer } in unset {
+        for UnsetVariableUse { name, pointer: json_pointer } in unset {
             unresolved.unset.entry(name).or_insert_with(|| object.place_of(&json_pointer));
         }
         if !retyped.is_empty() {
@@ -247,7 +247,7 @@ struct Substitution<'s> {
 struct UnsetVariableUse {
     name: String,
     /// The JSON pointer to the field with the reference.
-    at: String,
+    pointer: String,
 }
 
 impl Substitution<'_> {
@@ -333,7 +333,7 @@ impl Substitution<'_> {
         let expanded =
             expression::expand(written, self.variables, &self.guard, self.unresolved, &mut unset)?;
         for name in unset {
-            self.unset.push(UnsetVariableUse { name, at: json_pointer.to_owned() });
+            self.unset.push(UnsetVariableUse { name, pointer: json_pointer.to_owned() });
         }
         Ok(expanded)
     }

@@ -48,7 +48,7 @@ struct ReferenceUse<'u> {
 struct StringField<'o> {
     object: &'o Object,
     /// The JSON pointer to the string.
-    at: String,
+    pointer: String,
     text: &'o str,
 }
 
@@ -127,7 +127,7 @@ impl UnresolvedVariables {
             }
             for (reference, unknown) in &self.references {
                 if field.text.contains(reference.as_str()) {
-                    let place = field.object.place_of(&field.at);
+                    let place = field.object.place_of(&field.pointer);
                     uses.push(ReferenceUse { place, reference, unknown });
                 }
             }
@@ -157,14 +157,16 @@ fn objects_named_by<'s>(workload: &Object, index: &ObjectIndex<'s>) -> Vec<&'s O
 fn is_unread_variable(field: &StringField<'_>, all_fields: &[StringField<'_>]) -> bool {
     let Some(name) = field.variable_name() else { return false };
     let is_read = mentions_redis(name)
-        || all_fields.iter().any(|other| !other.at.contains("/env/") && other.text.contains(name));
+        || all_fields
+            .iter()
+            .any(|other| !other.pointer.contains("/env/") && other.text.contains(name));
     !is_read
 }
 
 impl StringField<'_> {
     /// Returns the name of the environment variable whose value this field is, if it is one.
     fn variable_name(&self) -> Option<&str> {
-        let entry = self.at.strip_suffix("/value").filter(|entry| entry.contains("/env/"))?;
+        let entry = self.pointer.strip_suffix("/value").filter(|entry| entry.contains("/env/"))?;
         self.object.str_at(&format!("{entry}/name"))
     }
 }
@@ -183,7 +185,7 @@ fn string_fields(object: &Object) -> Vec<StringField<'_>> {
             pending.push((pointer::item(&json_pointer, index), item));
         }
         if let Some(text) = value.as_str() {
-            fields.push(StringField { object, at: json_pointer, text });
+            fields.push(StringField { object, pointer: json_pointer, text });
         }
     }
     fields

@@ -9,7 +9,7 @@ use super::{
         CallError, ToolCall,
         cp::{copy_from_container, copy_to_container, exec_shell_script},
     },
-    copy::{is_own_data, resolve_links},
+    copy::{is_users_redis_data, resolve_links},
 };
 use crate::targets::ContainerRef;
 use std::{
@@ -44,7 +44,7 @@ impl BoundFolder {
         let refused = |why: &str| CallError::refused(format!("run -v {source}:{target}"), why);
         let local = resolve_links(&call.cwd.join(source));
 
-        if contains_own_data(call, &local) || is_own_data(call, &local) {
+        if contains_users_redis_data(call, &local) || is_users_redis_data(call, &local) {
             return Err(refused(
                 "it holds the data of your own Redis; use `--volumes-from`, or `docker compose \
                  run`",
@@ -121,7 +121,7 @@ impl BoundFolder {
     /// own Redis, or outside the bound folder.
     fn checked_destination(&self, call: &ToolCall, file: &str) -> Result<PathBuf, CallError> {
         let destination = self.local.join(file);
-        if is_own_data(call, &destination) {
+        if is_users_redis_data(call, &destination) {
             let why =
                 format!("it would write {}, the data of your own Redis", destination.display());
             return Err(CallError::refused("run", why));
@@ -166,8 +166,8 @@ impl BoundFolder {
 }
 
 /// Whether an existing data folder of the user's own Redis is inside `local`.
-fn contains_own_data(call: &ToolCall, local: &Path) -> bool {
-    let data_folders = call.scope.set.bound_data_folders();
+fn contains_users_redis_data(call: &ToolCall, local: &Path) -> bool {
+    let data_folders = call.scope.manifests.bound_data_folders();
     data_folders.iter().any(|folder| folder.exists() && resolve_links(folder).starts_with(local))
 }
 

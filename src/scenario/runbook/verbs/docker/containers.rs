@@ -117,7 +117,7 @@ pub(super) async fn named(
 
 /// Refuses the name of a service that the config file does not let start.
 fn require_startable(call: &ToolCall, name: &str) -> Result<(), CallError> {
-    let objects = &call.scope.set.objects;
+    let objects = &call.scope.manifests.objects;
     match objects.iter().find(|object| object.is_of_compose() && object.written_name() == name) {
         Some(service) => call.check_not_excluded(std::slice::from_ref(service)),
         None => Ok(()),
@@ -139,7 +139,7 @@ fn unknown_container(name: &str, known_names: &str) -> CallError {
 /// Returns the deployed services, whether or not they have containers. Fails if there are none.
 pub(super) async fn services(call: &ToolCall) -> Result<Vec<Object>, CallError> {
     let mut deployed = Vec::new();
-    for service in call.scope.set.objects.iter().filter(|object| object.is_of_compose()) {
+    for service in call.scope.manifests.objects.iter().filter(|object| object.is_of_compose()) {
         let may_start = !call.scope.not_started.contains(&service.key());
         if may_start && call.target.get(&service.key()).await?.is_some() {
             deployed.push(service.clone());

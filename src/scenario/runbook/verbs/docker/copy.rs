@@ -159,7 +159,7 @@ impl FileTransfer {
         } else {
             self.local.clone()
         };
-        if is_own_data(call, &destination) {
+        if is_users_redis_data(call, &destination) {
             return Err(CallError::refused(
                 "cp",
                 "it would write to the data of your own Redis; copy to another folder",
@@ -192,10 +192,10 @@ impl FileTransfer {
 }
 
 /// Whether a path on this machine is in a folder that holds the data of the user's own Redis.
-pub(super) fn is_own_data(call: &ToolCall, path: &Path) -> bool {
+pub(super) fn is_users_redis_data(call: &ToolCall, path: &Path) -> bool {
     let path = resolve_links(path);
     call.scope
-        .set
+        .manifests
         .bound_data_folders()
         .iter()
         .any(|folder| path.starts_with(canonical_path(folder)))

@@ -4,7 +4,7 @@
 use crate::manifest::Object;
 
 /// Whether `service` names `other` in its `depends_on`.
-pub(super) fn needs(service: &Object, other: &Object) -> bool {
+pub(super) fn depends_on(service: &Object, other: &Object) -> bool {
     service
         .compose_lifecycle()
         .is_some_and(|lifecycle| lifecycle.depends_on.contains_key(other.written_name()))
@@ -44,7 +44,7 @@ pub(super) fn startup_groups(mut services: Vec<Object>) -> Vec<Vec<Object>> {
         let (waiting, startable): (Vec<Object>, Vec<Object>) = services
             .iter()
             .cloned()
-            .partition(|service| services.iter().any(|other| needs(service, other)));
+            .partition(|service| services.iter().any(|other| depends_on(service, other)));
 
         // This happens only with a dependency cycle, which Compose refuses.
         if startable.is_empty() {

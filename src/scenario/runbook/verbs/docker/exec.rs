@@ -37,7 +37,7 @@ pub(super) async fn exec(
         ));
     }
 
-    call.lifecycle.entered.push(container.service.key());
+    call.container_effects.entered.push(container.service.key());
     let output = execute(call, name_kind, args, &container.reference, command).await?;
     forward_output(call, output).await
 }
@@ -71,7 +71,11 @@ pub(super) async fn execute(
         let is_host = words
             .last()
             .is_some_and(|previous| WORDS_BEFORE_HOST.contains(&previous.to_lowercase().as_str()));
-        words.push(if is_host { kubernetes_host(&call.scope.set, word) } else { word.as_str() });
+        words.push(if is_host {
+            kubernetes_host(&call.scope.manifests, word)
+        } else {
+            word.as_str()
+        });
     }
 
     let output = call.target.exec(container, &words, &stdin).await?;

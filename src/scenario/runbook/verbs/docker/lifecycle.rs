@@ -8,7 +8,7 @@
 use super::{
     super::{CallError, ToolCall, flags::Args},
     containers::{self, ComposeContainer, DockerNameKind},
-    dependencies::{also_restarts, needs, startup_groups, with_related_services},
+    dependencies::{also_restarts, depends_on, startup_groups, with_related_services},
     variables,
 };
 use crate::{
@@ -128,7 +128,7 @@ pub(super) async fn start(
 
     let requested = select_services(call, args).await?;
     let deployed = containers::services(call).await?;
-    let services = with_related_services(requested, &deployed, needs);
+    let services = with_related_services(requested, &deployed, depends_on);
     if containers::for_services(call, &services).await?.is_empty() {
         return Err(CallError::error(
             "the service has no container to start; `docker compose up -d` creates one",
@@ -184,13 +184,13 @@ pub(super) async fn up(call: &mut ToolCall, args: &Args) -> Result<(), CallError
     {
         let why = "was not recreated: `up` does not read changes of variables here; for a new \
                    container, add `--force-recreate`";
-        call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
+        call.applied.assumed.push(Assumption::left_out(service.report_name(), why));
     }
 
     let follows_dependencies = !args.switch_or("no-deps", false)?;
     if follows_dependencies {
         let deployed = containers::services(call).await?;
-        services = with_related_services(services, &deployed, needs);
+        services = with_related_services(services, &deployed, depends_on);
     }
 
     let ignored_variables = variables::assumptions_for_ignored(call, &services);
@@ -260,8 +260,9 @@ pub(super) async fn select_services(
     if args.positional.is_empty() {
         let why = "was not stopped or restarted with the others; add it to `start` in the config \
                    file, or name the services";
-        for service in call.scope.not_started.iter().filter_map(|key| call.scope.set.get(key)) {
-            call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
+        for service in call.scope.not_started.iter().filter_map(|key| call.scope.manifests.get(key))
+        {
+            call.applied.assumed.push(Assumption::left_out(service.report_name(), why));
         }
     }
     containers::services_named(call, &args.positional).await
@@ -286,7 +287,9 @@ pub(super) async fn stop_all(
     containers: &[ComposeContainer],
     method: StopMethod,
 ) -> Result<(), CallError> {
-    call.lifecycle.stopped.extend(containers.iter().map(|container| container.reference.clone()));
+    call.container_effects
+        .stopped
+        .extend(containers.iter().map(|container| container.reference.clone()));
 
     let target = call.target.as_ref();
     let stops = containers
@@ -302,7 +305,9 @@ async fn start_all(
     containers: &[ComposeContainer],
     order: Order,
 ) -> Result<(), CallError> {
-    call.lifecycle.started.extend(containers.iter().map(|container| container.reference.clone()));
+    call.container_effects
+        .started
+        .extend(containers.iter().map(|container| container.reference.clone()));
 
     let call = &*call;
     let starts = containers
@@ -361,7 +366,7 @@ async fn create_containers(call: &ToolCall, service: &Object) -> Result<(), Call
     let replicas = &service.json["spec"]["replicas"];
     call.target.patch(&service.key(), &json!({ "spec": { "replicas": replicas } })).await?;
 
-    let description = format!("the containers of {}", service.subject());
+    let description = format!("the containers of {}", service.report_name());
     // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
     Until::within(TIMEOUT)
         .on(call.target.changes())
@@ -469,7 +474,7 @@ fn is_decided(condition: DependencyCondition, status: &ContainerStatus<'_>) -> b
 /// If the container runs Redis, waits briefly until it listens. The real Docker is slow enough for
 /// Redis to listen before the runbook's next command.
 async fn await_port(call: &ToolCall, container: &ComposeContainer) -> Result<(), CallError> {
-    let roles = Roles::of(&call.scope.set);
+    let roles = Roles::of(&call.scope.manifests);
     let port = roles
         .servers()
         .find(|server| server.id.workload == container.service.key())

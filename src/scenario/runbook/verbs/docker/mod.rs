@@ -68,7 +68,7 @@ pub(super) const DOCKER_ONLY_FLAGS: &[&str] = &["volumes-from", "network", "time
 /// A parsed command line whose verb and flags are supported.
 struct DockerCommand {
     /// `Services` for `docker compose`, and `Containers` for plain `docker`.
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     /// `docker` or `docker compose`.
     program: &'static str,
     /// The flags between `docker compose` and its verb.
@@ -107,7 +107,7 @@ impl DockerCommand {
         refuse_flags_of_other_program(name_kind, &name, &args)?;
 
         let verb = verb.clone();
-        let command = Self { naming: name_kind, program, project_flags, verb, args };
+        let command = Self { name_kind, program, project_flags, verb, args };
         command.refuse_unsupported_usage(&name)?;
         Ok(command)
     }
@@ -215,16 +215,16 @@ pub(super) async fn run_docker(
     is_compose: bool,
     words: &[String],
 ) -> Result<(), CallError> {
-    let DockerCommand { naming: name_kind, program, project_flags, verb, args } =
+    let DockerCommand { name_kind, program, project_flags, verb, args } =
         DockerCommand::parse(is_compose, words)?;
 
-    if !call.scope.set.objects.iter().any(Object::is_of_compose) {
+    if !call.scope.manifests.objects.iter().any(Object::is_of_compose) {
         return Err(CallError::refused(
             format!("{program} {verb}"),
             "the scenario runs no Compose project; use `kubectl`",
         ));
     }
-    require_own_project(&call.scope.set.objects, &project_flags)?;
+    require_own_project(&call.scope.manifests.objects, &project_flags)?;
 
     match verb.as_str() {
         "exec" => exec::exec(call, name_kind, &args).await,

@@ -74,17 +74,17 @@ async fn record_missing_services(call: &mut ToolCall) -> Result<(), CallError> {
         containers.iter().any(|container| container.service.key() == service.key())
     };
 
-    let roles = Roles::of(&call.scope.set);
-    for service in call.scope.set.non_redis_workloads(&roles) {
+    let roles = Roles::of(&call.scope.manifests);
+    for service in call.scope.manifests.non_redis_workloads(&roles) {
         if has_container(service) {
             continue;
         }
         let message = format!(
             "`ps` does not list {}, which has no container here; name the services that it needs",
-            service.subject()
+            service.report_name()
         );
         let assumption =
-            Assumption::hindering(AssumptionKind::WithoutContainer, service.subject(), message);
+            Assumption::hindering(AssumptionKind::WithoutContainer, service.report_name(), message);
         call.applied.assumed.push(assumption.about(VerdictTopic::MissingFile));
     }
     Ok(())

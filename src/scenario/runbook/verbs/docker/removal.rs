@@ -38,7 +38,7 @@ pub(super) async fn down(call: &mut ToolCall, args: &Args) -> Result<(), CallErr
     remove_containers(call, &services).await?;
 
     if removes_volumes {
-        for claim in project_claims(&call.scope.set) {
+        for claim in project_claims(&call.scope.manifests) {
             recreate_claim(call, claim).await?;
         }
     }
@@ -108,14 +108,16 @@ async fn containers_to_remove(
 async fn remove_containers(call: &mut ToolCall, services: &[Object]) -> Result<(), CallError> {
     // Record the containers as started, because a removed container no longer counts as stopped.
     let containers = containers::for_services(call, services).await?;
-    call.lifecycle.started.extend(containers.into_iter().map(|container| container.reference));
+    call.container_effects
+        .started
+        .extend(containers.into_iter().map(|container| container.reference));
 
     for service in services {
         for file in service.copied_files() {
             let message = format!(
                 "Docker keeps what {} writes into the bound file {file}; here a new container \
                  lacks it",
-                service.subject()
+                service.report_name()
             );
             // Record the difference from Docker. `Helps` makes the report say that a pass may
             // depend on it.

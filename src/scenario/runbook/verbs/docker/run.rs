@@ -12,7 +12,7 @@ use super::{
     },
     binds::BoundFolder,
     containers::{self, DockerNameKind},
-    dependencies::{needs, with_related_services},
+    dependencies::{depends_on, with_related_services},
     exec::{execute, forward_output},
     helper::IdlePod,
     lifecycle::{await_conditions, bring_up},
@@ -41,7 +41,7 @@ pub(super) async fn run(
         return Err(CallError::error("run needs an image or a service"));
     };
 
-    let manifests = Arc::clone(&call.scope.set);
+    let manifests = Arc::clone(&call.scope.manifests);
     let mut spec = match name_kind {
         DockerNameKind::Containers => pod_spec_for_image(&manifests, name, args)?,
         DockerNameKind::Services => Box::pin(pod_spec_for_service(call, name, args)).await?,
@@ -173,16 +173,16 @@ async fn pod_spec_for_service(
         let deployed = containers::services(call).await?;
         // The first entry is the service itself.
         let dependencies =
-            with_related_services(vec![service.clone()], &deployed, needs).split_off(1);
+            with_related_services(vec![service.clone()], &deployed, depends_on).split_off(1);
         let awaits_conditions = true;
         bring_up(call, dependencies, &[], awaits_conditions).await?;
         await_conditions(call, std::slice::from_ref(&service)).await?;
     }
 
     // Record that a command ran in a container of this service.
-    call.lifecycle.entered.push(service.key());
+    call.container_effects.entered.push(service.key());
     if service.has_bind_mounts() {
-        let subject = service.subject();
+        let subject = service.report_name();
         let message = format!(
             "the folders that {subject} binds are copies here, and its files do not reach this \
              machine; bind one with `run -v`"
@@ -267,7 +267,7 @@ fn starts_server(command: &[String]) -> bool {
     let Some(program) = command.first() else { return true };
     program.starts_with('-')
         || program.ends_with(".conf")
-        || products::is_redis_with(program, "-server")
+        || products::is_redis_with_suffix(program, "-server")
 }
 
 /// Applies `--user UID[:GID]` to the pod.
@@ -316,7 +316,7 @@ async fn mount_volumes(
             binds.push(BoundFolder::new(call, source, target, is_read_only)?);
             add_mount(spec, json!({ "emptyDir": {} }), json!({ "mountPath": target }));
         } else {
-            let claim_name = claim_for_volume(&call.scope.set, source, name_kind)?;
+            let claim_name = claim_for_volume(&call.scope.manifests, source, name_kind)?;
             let claim = json!({ "persistentVolumeClaim": { "claimName": claim_name } });
             add_mount(spec, claim, json!({ "mountPath": target, "readOnly": is_read_only }));
         }
@@ -337,7 +337,7 @@ fn mount_service_volumes(spec: &mut Value, service: &Object) -> Result<(), CallE
             let why = format!(
                 "{} of {} is on no named volume; give it one",
                 text(mount, "/mountPath"),
-                service.subject()
+                service.report_name()
             );
             return Err(CallError::refused("run --volumes-from", why));
         }

@@ -42,7 +42,7 @@ pub(super) fn assumptions_for_ignored(call: &ToolCall, services: &[Object]) -> V
         if initial_value.as_ref() != Some(value) {
             let why = "was not used: `up` starts the services as the scenario read them; apply a \
                        variant instead";
-            assumptions.push(Assumption::not_asked(format!("the variable {name}"), why));
+            assumptions.push(Assumption::left_out(format!("the variable {name}"), why));
         }
     }
     assumptions

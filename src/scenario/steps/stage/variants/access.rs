@@ -99,7 +99,8 @@ pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> St
         .iter()
         .map(|client| policy_peer(client, &redis.workload.namespace))
         .collect();
-    let labels = field(set, &redis.role.server.id, &redis.template)?["metadata"]["labels"].clone();
+    let labels =
+        field(set, &redis.role.server.id, &redis.template_pointer)?["metadata"]["labels"].clone();
     set.add(json!({
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",

@@ -4,7 +4,7 @@
 //! as a password. Until the change is confirmed, a failure may be its fault and does not count as a
 //! violation. The scenario keeps that doubt as an [`Assumption`], and withdraws it on confirmation.
 
-use super::{APPENDFSYNC_ALWAYS, NEED_CONFIRMATION, NO_PERSISTENCE, NO_REPLICAS_REQUIRED};
+use super::{APPENDFSYNC_ALWAYS, NO_PERSISTENCE, NO_REPLICAS_REQUIRED, VARIANTS_TO_CONFIRM};
 use crate::{
     base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     scenario::steps::{Failure, StepResult, World, stage::ScenarioStage},
@@ -13,8 +13,8 @@ use crate::{
 impl ScenarioStage {
     /// Records that the scenario runs a derived variant, and notes what the variant changes. Does
     /// nothing for a variant that needs no confirmation.
-    pub(in crate::scenario::steps) fn runs_derived(&mut self, name: &str) {
-        let Some(variant) = NEED_CONFIRMATION.iter().find(|variant| variant.name == name) else {
+    pub(in crate::scenario::steps) fn record_derived_variant(&mut self, name: &str) {
+        let Some(variant) = VARIANTS_TO_CONFIRM.iter().find(|variant| variant.name == name) else {
             return;
         };
         self.note(format!("the variant {name} {}", variant.description));
@@ -25,8 +25,8 @@ impl ScenarioStage {
         );
         // This replaces the doubt about an earlier variant. With `Hinders`, a failure does not
         // count.
-        self.assumed.withdraw(AssumptionKind::UnconfirmedVariant);
-        self.assumed.add(Assumption::new(
+        self.assumptions.withdraw(AssumptionKind::UnconfirmedVariant);
+        self.assumptions.add(Assumption::new(
             AssumptionKind::UnconfirmedVariant,
             VerdictEffect::Hinders,
             name,
@@ -39,11 +39,11 @@ impl World {
     /// Checks that a derived variant took effect, once Redis is ready. If it did, later failures
     /// count as violations.
     pub(in crate::scenario::steps) async fn confirm_variant(&mut self) -> StepResult {
-        let doubt = self.stage.assumed.last(AssumptionKind::UnconfirmedVariant);
+        let doubt = self.stage.assumptions.last_of_kind(AssumptionKind::UnconfirmedVariant);
         let variant = doubt.map(|doubt| doubt.subject.clone());
         let database = 0;
         match variant.as_deref() {
-            Some("password") => self.password_is_required().await?,
+            Some("password") => self.check_password_is_required().await?,
             Some("single") => self.confirm_settings(NO_REPLICAS_REQUIRED).await?,
             Some("appendfsync-always") => self.confirm_settings(APPENDFSYNC_ALWAYS).await?,
             // The remaining steps test the change itself, so the doubt stays.
@@ -54,7 +54,7 @@ impl World {
             _ => return Ok(()),
         }
 
-        self.stage.assumed.withdraw(AssumptionKind::UnconfirmedVariant);
+        self.stage.assumptions.withdraw(AssumptionKind::UnconfirmedVariant);
         Ok(())
     }
 }

@@ -30,7 +30,7 @@ use std::sync::Arc;
 type VariantEdit = fn(&mut ManifestSet, BuiltIns) -> StepResult;
 
 /// The derivable variants whose effect need not be confirmed in the running Redis, by name.
-const DERIVED: &[(&str, VariantEdit)] = &[
+const SIMPLE_VARIANTS: &[(&str, VariantEdit)] = &[
     ("emptydir", |set, _| data_on_an_empty_dir(set)),
     ("fast-ssd", |set, _| set_storage_class(set, "fast-ssd")),
     ("local-path", |set, _| set_storage_class(set, "local-path")),
@@ -49,7 +49,7 @@ struct VariantToConfirm {
 }
 
 /// The derivable variants whose effect must be confirmed in the running Redis.
-const NEED_CONFIRMATION: &[VariantToConfirm] = &[
+const VARIANTS_TO_CONFIRM: &[VariantToConfirm] = &[
     VariantToConfirm {
         name: "password",
         description: "sets requirepass, and REDIS_PASSWORD for the clients, unless Redis has a \
@@ -111,8 +111,8 @@ fn scale(set: &mut ManifestSet, replicas: u64) -> StepResult {
 
 /// Returns the name and the edit of every derivable variant.
 fn all_edits() -> impl Iterator<Item = (&'static str, VariantEdit)> {
-    let to_confirm = NEED_CONFIRMATION.iter().map(|variant| (variant.name, variant.edit));
-    DERIVED.iter().copied().chain(to_confirm)
+    let to_confirm = VARIANTS_TO_CONFIRM.iter().map(|variant| (variant.name, variant.edit));
+    SIMPLE_VARIANTS.iter().copied().chain(to_confirm)
 }
 
 /// Returns the names of the variants that can be derived from any manifests.
@@ -139,14 +139,14 @@ fn pod_spec<'set>(
     set: &'set mut ManifestSet,
     redis: &RedisUnderTest,
 ) -> StepResult<&'set mut Value> {
-    edit::field(set, &redis.role.server.id, &format!("{}/spec", redis.template))
+    edit::field(set, &redis.role.server.id, &format!("{}/spec", redis.template_pointer))
 }
 
 /// Replaces the data volume with an emptyDir, as in the document's *before* example. If there is no
 /// data volume, mounts an emptyDir.
 fn data_on_an_empty_dir(set: &mut ManifestSet) -> StepResult {
     let redis = RedisUnderTest::in_set(set, None)?;
-    let has_replaced_volume = change::data_on_empty_dir(set, &redis.role);
+    let has_replaced_volume = change::move_data_to_empty_dir(set, &redis.role);
     if has_replaced_volume {
         Ok(())
     } else {
@@ -259,7 +259,7 @@ impl ScenarioStage {
         name: &str,
         change: impl FnOnce(&Self, &mut ManifestSet) -> StepResult,
     ) -> StepResult {
-        let mut set = self.take_set(name).await?.as_ref().clone();
+        let mut set = self.load_set(name).await?.as_ref().clone();
         change(self, &mut set)?;
         let set = Arc::new(set);
         self.replace_set(Arc::clone(&set));

@@ -123,7 +123,8 @@ fn as_tls_error(error: &io::Error) -> Option<&rustls::Error> {
 }
 
 /// The start of the error message for a server whose certificate is not trusted.
-pub(in crate::survival::traffic) const UNTRUSTED_CERTIFICATE: &str = "its certificate is not";
+pub(in crate::survival::traffic) const UNTRUSTED_CERTIFICATE_PREFIX: &str =
+    "its certificate is not";
 
 /// Explains why the TLS handshake with the server `name` failed.
 fn describe_handshake_error(error: &io::Error, name: &str) -> String {
@@ -141,12 +142,12 @@ fn describe_handshake_error(error: &io::Error, name: &str) -> String {
         rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => {
-            format!("{UNTRUSTED_CERTIFICATE} of the authority that is trusted")
+            format!("{UNTRUSTED_CERTIFICATE_PREFIX} of the authority that is trusted")
         }
         rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => {
-            format!("{UNTRUSTED_CERTIFICATE} for {name}")
+            format!("{UNTRUSTED_CERTIFICATE_PREFIX} for {name}")
         }
         rustls::Error::InvalidMessage(_) => "it does not speak TLS".into(),
         other => format!("no TLS: {other}"),

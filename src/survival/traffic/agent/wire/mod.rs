@@ -21,7 +21,7 @@ use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 pub use write::{EntryId, Fate, NotEntryId, WriteKind};
 
 /// The protocol version. The agent and the driver must have the same one.
-pub(crate) const PROTOCOL: u32 = 7;
+pub(crate) const PROTOCOL_VERSION: u32 = 7;
 
 /// One line that the driver sends to the agent.
 #[derive(Debug, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use std::fmt;
 
 /// The maximum length in bytes of a value that is kept literally. Longer ones are compared by
 /// digest.
-const LONGEST_LITERAL: usize = 128;
+const MAX_LITERAL_BYTES: usize = 128;
 
 /// The result of one command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,7 +146,7 @@ impl Content {
     /// Returns the value itself if it is short, and its digest otherwise.
     #[must_use]
     pub fn of(value: &[u8]) -> Self {
-        if value.len() <= LONGEST_LITERAL {
+        if value.len() <= MAX_LITERAL_BYTES {
             return Self::Literal(Bytes(value.to_vec()));
         }
 

@@ -71,14 +71,14 @@ async fn every_client_reads_again(world: &mut World) -> StepResult {
         let reports_now = fetch_reports(&clients).await.unwrap_or_default();
         if let Some(client) = first_without_new_hit(&clients, &reports_before, &reports_now) {
             let title = format!("the client {client} no longer gets answers from the cache");
-            let place_of_redis_address = client.address.clone();
+            let place_of_redis_address = client.redis_address_place.clone();
             failure = failure.titled_if_violated(&title).standing_at(place_of_redis_address);
         }
         return Err(failure.standing_at(containers.into_iter().map(|container| container.place)));
     }
 
     world.state.get_mut::<ClientActivity>().recovery_time =
-        world.fault.began().map(|began| began.elapsed());
+        world.fault_timeline.last_fault_or_healing().map(|began| began.elapsed());
     Ok(())
 }
 
@@ -136,7 +136,7 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> StepR
     if Duration::from_millis(longest_ms) >= limit {
         let containers = world.stage.cache_client_containers()?;
         let place = containers.first().map(|container| container.place.clone());
-        return Err(late_change(&reports, limit, summary).pointing_to(place));
+        return Err(late_change_failure(&reports, limit, summary).pointing_to(place));
     }
 
     let reads: u64 = reports.iter().map(|report| report.reads).sum();
@@ -174,7 +174,7 @@ fn percentile(sorted: &[u64], percent: usize) -> u64 {
 ///
 /// A slow read also makes a change late. Invalidation is only to blame if the cache served an
 /// outdated value.
-fn late_change(reports: &[WatchReport], limit: Duration, summary: String) -> Failure {
+fn late_change_failure(reports: &[WatchReport], limit: Duration, summary: String) -> Failure {
     if reports.iter().all(|report| report.is_fresh_after(limit)) {
         let message =
             format!("{summary}; no request made after the limit got an old value from the cache");
@@ -205,7 +205,7 @@ mod tests {
             latencies_ms: vec![5240],
             stale_ms,
         });
-        let failure = late_change(&all, Duration::from_secs(5), String::new());
+        let failure = late_change_failure(&all, Duration::from_secs(5), String::new());
         assert!(failure.is_violation());
         assert_eq!(failure.is_due_to(Circumstance::Late), may_run_again);
     }

@@ -173,7 +173,7 @@ async fn find_wrong_ttl(
         .collect();
 
     for key in keys {
-        let reply = world.in_database(DATABASE, &["PTTL", &key]).await?;
+        let reply = world.command_in_database(DATABASE, &["PTTL", &key]).await?;
         let left_ms = reply.as_i64().unwrap_or(TTL_NO_KEY);
         let elapsed = began.elapsed();
         if fits_ttl(left_ms, Duration::from_secs(ttl_seconds), elapsed) {

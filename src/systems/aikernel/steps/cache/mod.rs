@@ -33,7 +33,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 /// The HTTP API that a client must have for these steps. `missing` returns the failure that skips
 /// the scenario if a client lacks the API.
-const API: ExampleApi = ExampleApi {
+const CLIENT_API: ExampleApi = ExampleApi {
     system: "aikernel",
     guarantees: &["HA-23", "HA-24"],
     program: "cache-client",
@@ -59,7 +59,7 @@ struct CacheClientPod {
     base_url: String,
     http_client: Arc<Client>,
     /// Where the manifests give the pod its first Redis address.
-    address: Option<Place>,
+    redis_address_place: Option<Place>,
 }
 
 impl fmt::Display for CacheClientPod {
@@ -113,7 +113,7 @@ impl CacheClientPod {
             Ok(response) if (200..300).contains(&response.status) => Ok(Ok(response.body)),
             // The user's own program may be a good client without the HTTP API of the example.
             Ok(response) if response.status == 404 => {
-                Err(API.missing(&format!("{self} does not know {path}")))
+                Err(CLIENT_API.missing_api_failure(&format!("{self} does not know {path}")))
             }
             Ok(response) => Ok(Err(format!("{self} answers {path} with {}", response.status))),
             Err(reason) => Ok(Err(format!("{self} does not answer: {reason}"))),
@@ -214,7 +214,7 @@ impl ScenarioStage {
         }
 
         for container in &containers {
-            API.require(self, container)?;
+            CLIENT_API.require(self, container)?;
         }
         Ok(containers)
     }
@@ -261,7 +261,7 @@ async fn ready_clients(
                 pod: key_of(pod),
                 base_url: format!("http://{ip}:{port}"),
                 http_client: Arc::clone(&http_client),
-                address: redis_address.map(|address| address.place.clone()),
+                redis_address_place: redis_address.map(|address| address.place.clone()),
             });
         }
     }
@@ -277,7 +277,7 @@ fn http_port(set: &ManifestSet, id: &ContainerId) -> StepResult<u16> {
         .containers()
         .filter(|container| container.name() == id.name)
         .find_map(|container| container.ports().first().copied());
-    port.ok_or_else(|| API.missing(&format!("{} has no port", id.workload)))
+    port.ok_or_else(|| CLIENT_API.missing_api_failure(&format!("{} has no port", id.workload)))
 }
 
 /// Waits until every workload that is configured for this Redis says that it is connected to it.

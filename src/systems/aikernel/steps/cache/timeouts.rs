@@ -34,7 +34,7 @@ declare!(clients_are_started_alone: MayAddPods, Names(1, "variant"));
 /// Applies this variant of the manifests without the workload that runs Redis.
 #[when(expr = "the clients of the variant {string} are started, and Redis is not")]
 async fn clients_are_started_alone(world: &mut World, variant: String) -> StepResult {
-    let set = world.stage.take_set(&variant).await?;
+    let set = world.stage.load_set(&variant).await?;
     let redis = world.stage.redis()?;
     let other_objects: Vec<_> =
         set.objects.iter().filter(|object| object.key() != redis.workload).cloned().collect();
@@ -47,7 +47,7 @@ async fn redis_is_started_too(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
     world.stage.apply(&set.objects).await?;
     // Without a limit, the wait lasts as long as the manifests allow.
-    world.redis_becomes_ready(None).await
+    world.await_redis_ready(None).await
 }
 
 /// Each client must give up connecting after exactly this number of attempts and then answer
@@ -126,9 +126,9 @@ async fn each_client_waits(world: &mut World, expected_ms: u64) -> StepResult {
 
     let mut failures = Vec::new();
     for (client, waits) in clients.iter().zip(&all_waits) {
-        let (took_ms, awaited, setting) = if !is_about(waits.answer_ms, expected_ms) {
+        let (took_ms, awaited, setting) = if !is_within_tolerance(waits.answer_ms, expected_ms) {
             (waits.answer_ms, "an answer", "SyncTimeout")
-        } else if !is_about(waits.connection_ms, expected_ms) {
+        } else if !is_within_tolerance(waits.connection_ms, expected_ms) {
             (waits.connection_ms, "a connection", "ConnectTimeout")
         } else {
             continue;
@@ -152,7 +152,7 @@ async fn each_client_waits(world: &mut World, expected_ms: u64) -> StepResult {
 }
 
 /// Whether a wait took at least the expected time, and at most [`TOLERANCE`] longer.
-fn is_about(took_ms: u64, expected_ms: u64) -> bool {
+fn is_within_tolerance(took_ms: u64, expected_ms: u64) -> bool {
     took_ms >= expected_ms && Duration::from_millis(took_ms - expected_ms) <= TOLERANCE
 }
 
@@ -169,7 +169,7 @@ async fn measure_waits(client: &CacheClientPod, expected_ms: u64) -> StepResult<
         return Err(Failure::broken(format!("{client} has an answer from a frozen Redis")));
     }
     let answer_ms = response.took_ms;
-    if !is_about(answer_ms, expected_ms) {
+    if !is_within_tolerance(answer_ms, expected_ms) {
         return Ok(MeasuredWaits { answer_ms, connection_ms: 0 });
     }
 

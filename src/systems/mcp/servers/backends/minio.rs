@@ -102,7 +102,7 @@ impl MinioClient {
         let mut request =
             Request::get("/").header(HOST, self.authority.as_str()).body(Body::empty())?;
         let account = S3Account {
-            name: self.parameters.access_key.expose_secret(),
+            access_key_id: self.parameters.access_key.expose_secret(),
             secret: self.parameters.secret_key.expose_secret(),
         };
 

@@ -5,7 +5,7 @@
 //! `words` splits a text into lower-case words.
 
 use crate::{
-    base::redact::names::{ANY, mentions},
+    base::redact::names::{ALL_SECRET_KINDS, mentions},
     manifest::words,
     survival::traffic::ToolCallResult,
 };
@@ -35,7 +35,7 @@ impl ExpectedAnswer {
 
 /// Unwraps a tool's answer, and turns it into a refusal if it reports an error. Many tools return
 /// their errors as ordinary results, such as `{"success": false}`.
-pub(super) fn interpret(result: ToolCallResult) -> ToolCallResult {
+pub(super) fn interpret_answer(result: ToolCallResult) -> ToolCallResult {
     let ToolCallResult::Done(answer) = result else { return result };
     let answer = unwrap_result(answer);
     if is_error(&answer) {
@@ -134,7 +134,7 @@ fn is_name_letter(letter: char) -> bool {
 
 /// Whether the answer to a registration has more warning words than `usual`, the server's usual
 /// answer.
-pub(super) fn warns(answer: &Value, usual: &Value) -> bool {
+pub(super) fn has_more_warnings(answer: &Value, usual: &Value) -> bool {
     count_warning_words(answer) > count_warning_words(usual)
 }
 
@@ -237,7 +237,8 @@ fn argument_difference(name: &str, value: &Value, stored: &Value) -> Option<Stri
 /// Whether the argument is a secret that is stored encrypted, as the design document recommends.
 fn is_encrypted_secret(name: &str, plain_text: &str, stored: &Value) -> bool {
     // The name may suggest any kind of secret, or a connection string ("data source name").
-    let is_secret = mentions(name, ANY) || words(name).iter().any(|word| word == "dsn");
+    let is_secret =
+        mentions(name, ALL_SECRET_KINDS) || words(name).iter().any(|word| word == "dsn");
     if !is_secret {
         return false;
     }
@@ -283,7 +284,7 @@ mod tests {
     #[case(json!({ "result": [] }), false)]
     fn an_error_in_an_ordinary_result_is_a_refusal(#[case] answer: Value, #[case] refused: bool) {
         assert_eq!(
-            matches!(interpret(ToolCallResult::Done(answer)), ToolCallResult::Refused(_)),
+            matches!(interpret_answer(ToolCallResult::Done(answer)), ToolCallResult::Refused(_)),
             refused
         );
     }
@@ -305,7 +306,7 @@ mod tests {
         #[case] usual: Value,
         #[case] expected: bool,
     ) {
-        assert_eq!(warns(&answer, &usual), expected);
+        assert_eq!(has_more_warnings(&answer, &usual), expected);
     }
 
     #[rstest]

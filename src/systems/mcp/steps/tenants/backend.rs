@@ -14,14 +14,14 @@ use crate::{
     scenario::steps::{
         StepResult, World,
         manifests::pods::standalone_pod,
-        stage::{ScenarioStage, admission::admit_to},
+        stage::{ScenarioStage, admission::allow_traffic_to_pod},
     },
 };
 use cucumber::given;
 use serde_json::{Map, Value, json};
 
 /// The user that backends run as. Any user but root would do.
-const UID: u32 = 70;
+const BACKEND_UID: u32 = 70;
 /// Creates a database with one table and serves it without `fsync`. It allows many connections,
 /// because servers may open a full pool for each tenant.
 const POSTGRES_SCRIPT: &str = r#"
@@ -83,7 +83,7 @@ pub(super) struct PlaceholderValues {
     /// The address of the backend. Empty if this kind of server has none.
     host: String,
     /// The table, bucket or text by which the tenant is recognised in an answer.
-    pub(super) text: String,
+    pub(super) marker: String,
 }
 
 impl PlaceholderValues {
@@ -93,7 +93,7 @@ impl PlaceholderValues {
             kind,
             tenant: tenant.to_owned(),
             host: "127.0.0.1".into(),
-            text: DEFAULT_TEXT.into(),
+            marker: DEFAULT_TEXT.into(),
         }
     }
 
@@ -111,7 +111,7 @@ impl PlaceholderValues {
             "database" => "postgres".into(),
             "user" => USER.into(),
             "password" => PASSWORD.into(),
-            "text" => self.text.clone(),
+            "text" => self.marker.clone(),
             _ => return None,
         };
         Some(value)
@@ -217,13 +217,13 @@ impl ScenarioStage {
         let name = format!("{backend_name}-{}", marker.replace('_', "-"));
         let labels = json!({ "app": name });
         // The backend plays a service outside the cluster, so no NetworkPolicy may block it.
-        admit_to(target.as_ref(), &namespace, &name, &labels).await?;
+        allow_traffic_to_pod(target.as_ref(), &namespace, &name, &labels).await?;
 
-        let mut pod = standalone_pod(&namespace, &name, &labels, UID, container);
+        let mut pod = standalone_pod(&namespace, &name, &labels, BACKEND_UID, container);
         pod.json["spec"]["volumes"] = json!([{ "name": "data", "emptyDir": {} }]);
         let key = pod.key();
         let applied = target.apply(&[pod]).await?;
-        self.also_applied(&applied);
+        self.record_also_applied(&applied);
 
         // Fail early if the target has no program to run for the backend's image.
         self.require_program(&key, backend_name)?;
@@ -256,7 +256,7 @@ pub(super) async fn tenant_values(
     };
     world.state.get_mut::<TenantsState>().backends.insert(key, host.clone());
 
-    Ok(PlaceholderValues { kind: server.kind, tenant: tenant.to_owned(), host, text })
+    Ok(PlaceholderValues { kind: server.kind, tenant: tenant.to_owned(), host, marker: text })
 }
 
 /// Names the table in the real PostgreSQL that is started when this tenant is registered.

@@ -7,9 +7,9 @@
 
 use super::{
     TenantServer, TenantsState,
-    answer::{contains, interpret, is_outage_warning},
+    answer::{contains, interpret_answer, is_outage_warning},
     backend::{PlaceholderValues, marker},
-    restarted::unknown_environment,
+    restarted::needs_tenant_variables_failure,
     server::running_servers,
     tools::{ToolInvocation, ToolPurpose},
 };
@@ -64,7 +64,7 @@ async fn poll_tool(
     let arguments = values.fill(&invocation.arguments);
     match client.call_tool_at(&server.endpoint, &invocation.tool, arguments.into()).await? {
         ToolCallResult::Unreached(reason) => Ok(Look::NotYet(reason)),
-        answer => Ok(Look::Ready(interpret(answer))),
+        answer => Ok(Look::Ready(interpret_answer(answer))),
     }
 }
 
@@ -183,14 +183,16 @@ async fn the_server_answers_with_the_text(
                     "does not show the tenant's table, bucket or text in its answer to {}",
                     call.tool
                 );
-                return Err(server.needs_config(&problem, call.config_lines(ToolPurpose::Call)));
+                return Err(
+                    server.skip_until_configured(&problem, call.config_lines(ToolPurpose::Call))
+                );
             }
         }
 
         // The server is not to blame if the tenant is in a variable whose name was only a guess.
         let guessed_tenants = &world.state.get::<TenantsState>().in_guessed_variable;
         if guessed_tenants.contains(&server.tenant_key(&tenant)) {
-            return Err(unknown_environment(&servers)?);
+            return Err(needs_tenant_variables_failure(&servers)?);
         }
         failures.push(wrong_settings_failure(server, &tenant, &text, &result));
     }
@@ -272,7 +274,7 @@ async fn still_works_failure(
     }
 
     let mut failure = Failure::violated(message).titled(&title);
-    if let Some(storage) = world.lasting_storage()
+    if let Some(storage) = world.describe_persistent_storage()
         && stored.is_ok()
     {
         failure = failure.titled(&format!("the tenant {tenant:?} is not lost: {storage}"));

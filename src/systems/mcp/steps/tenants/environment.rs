@@ -10,7 +10,7 @@ use crate::{
         Failure, StepResult, World,
         stage::{ScenarioStage, variants::edit::upsert_by_name},
     },
-    systems::mcp::workloads::{SERVERS, environment_variable},
+    systems::mcp::workloads::{DOCUMENTED_SERVERS, environment_variable},
 };
 use cucumber::{given, then};
 use serde_json::{Value, json};
@@ -83,7 +83,8 @@ async fn no_server_gets_the_injected_port(world: &mut World) -> StepResult {
         let Some(InjectedPort { message, place }) = world.stage.injected_port(&key)? else {
             continue;
         };
-        let documented = SERVERS.iter().find(|(_name, port, _db)| server.ports.contains(port));
+        let documented =
+            DOCUMENTED_SERVERS.iter().find(|(_name, port, _db)| server.ports.contains(port));
         let name = match documented {
             Some((documented_name, ..)) => *documented_name,
             None => server.workload.name(),
@@ -134,7 +135,7 @@ async fn apply_with_changes(
     world.stage.replace_set(Arc::new(set.clone()));
     world.stage.apply(&set.objects).await?;
     // Without a limit, the wait lasts as long as the manifests allow.
-    world.redis_becomes_ready(None).await
+    world.await_redis_ready(None).await
 }
 
 /// Returns an `env` list that replaces the container's `env` and `envFrom`, without the removed
@@ -176,7 +177,7 @@ enum ServiceLinkMode {
 /// this Redis.
 async fn apply_with_defaults(world: &mut World, service_links: ServiceLinkMode) -> StepResult {
     // Load the manifests themselves (`.`), and not a variant of them.
-    world.stage.take_set(".").await?;
+    world.stage.load_set(".").await?;
     let redis = world.stage.redis()?.role;
     let service = redis.server.services.iter().find(|service| service.key.name == "redis");
 
@@ -217,7 +218,7 @@ declare!(servers_use_the_database: StartsRedis);
 /// Sets `REDIS_DB` to this number in the manifests before it applies them.
 #[given(expr = "Redis runs and the servers are set to use database {int}")]
 async fn servers_use_the_database(world: &mut World, number: u64) -> StepResult {
-    world.stage.take_set(".").await?;
+    world.stage.load_set(".").await?;
     let variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
     apply_with_changes(world, &[], |spec| set_in_all_containers(spec, &variable)).await
 }

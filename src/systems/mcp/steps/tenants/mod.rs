@@ -19,7 +19,7 @@ mod tools;
 use crate::{manifest::ObjectKey, survival::traffic::ToolCallResult, targets::ContainerRef};
 use serde_json::Value;
 use server::TenantServer;
-pub(super) use server::missing_server;
+pub(super) use server::missing_server_failure;
 use std::collections::BTreeMap;
 
 /// Identifies a tenant. Different servers may have tenants with the same id.
@@ -48,7 +48,7 @@ pub(super) struct TenantsState {
     /// The table or bucket that a step chose for a tenant.
     chosen_markers: BTreeMap<TenantKey, String>,
     /// The tenants that a step created in bulk, with numbered ids.
-    numbered: Vec<TenantKey>,
+    numbered_tenants: Vec<TenantKey>,
     /// The tenants that were put into an environment variable whose name is only a guess. Their
     /// server might not read it.
     in_guessed_variable: Vec<TenantKey>,

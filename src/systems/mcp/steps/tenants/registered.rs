@@ -11,7 +11,7 @@
 
 use super::{
     RegisteredTenant, RegistrationAttempt, TenantServer, TenantsState,
-    answer::{ExpectedAnswer, contains, interpret, warns},
+    answer::{ExpectedAnswer, contains, has_more_warnings, interpret_answer},
     backend::{PlaceholderValues, tenant_values},
     calls::{call_for, invoke, the_server_knows_no_tenant},
     server::running_servers,
@@ -72,7 +72,8 @@ pub(super) async fn register_tenant(
     let values = tenant_values(world, server, tenant, text).await?;
 
     let answer = invoke(world, server, &registration, &values).await?;
-    let Err(problem) = confirm(world, server, &registration, &values, answer).await? else {
+    let Err(problem) = confirm_registration(world, server, &registration, &values, answer).await?
+    else {
         return Ok(());
     };
 
@@ -88,7 +89,7 @@ pub(super) async fn register_tenant(
         && let Some(retry) = registration.with_other_endpoint()
     {
         let answer = invoke(world, server, &retry, &values).await?;
-        if confirm(world, server, &retry, &values, answer).await?.is_ok() {
+        if confirm_registration(world, server, &retry, &values, answer).await?.is_ok() {
             return Ok(());
         }
     }
@@ -104,7 +105,7 @@ pub(super) async fn register_tenant(
         test_call.config_lines(ToolPurpose::Call),
     ]
     .concat();
-    Err(server.needs_config(&values.generalize(&problem), config_lines))
+    Err(server.skip_until_configured(&values.generalize(&problem), config_lines))
 }
 
 /// Returns the violation for a registration that went wrong. `problem` is a sentence without its
@@ -120,7 +121,7 @@ fn registration_failure(server: &TenantServer, problem: &str) -> Failure {
 
 /// Checks that the server has accepted a registration and that a call for the tenant works. Then
 /// records the tenant. The inner error says what the server did instead.
-async fn confirm(
+async fn confirm_registration(
     world: &mut World,
     server: &TenantServer,
     invocation: &ToolInvocation,
@@ -133,8 +134,8 @@ async fn confirm(
     };
 
     let expected = match call_for(world, server, tenant).await? {
-        ToolCallResult::Done(result) if contains(&result, &values.text) => {
-            ExpectedAnswer::Text(values.text.clone())
+        ToolCallResult::Done(result) if contains(&result, &values.marker) => {
+            ExpectedAnswer::Text(values.marker.clone())
         }
         ToolCallResult::Done(result) => {
             expected_without_text(world, server, tenant, result).await?
@@ -173,7 +174,9 @@ async fn expected_without_text(
     if !matches!(unknown_tenant_answer, ToolCallResult::Refused(_)) {
         let test_call = server.invocation(ToolPurpose::Call)?;
         let problem = format!("answers {} for an unknown tenant too", test_call.tool);
-        return Err(server.needs_config(&problem, test_call.config_lines(ToolPurpose::Call)));
+        return Err(
+            server.skip_until_configured(&problem, test_call.config_lines(ToolPurpose::Call))
+        );
     }
 
     // Digits may be a time or a process id, which can be the same in two calls and still differ
@@ -192,7 +195,7 @@ async fn expected_without_text(
 }
 
 /// Registers a tenant at each server that the name stands for. The name `MCP` stands for several.
-async fn register_at(
+async fn register_at_each_server(
     world: &mut World,
     server_name: &str,
     tenant: &str,
@@ -219,7 +222,7 @@ async fn try_to_register(
         let tenant = RegisteredTenant {
             arguments: values.fill(&invocation.arguments).into(),
             confirmation: confirmation.clone(),
-            expected: ExpectedAnswer::Text(values.text.clone()),
+            expected: ExpectedAnswer::Text(values.marker.clone()),
         };
         state.tenants.insert(server.tenant_key(&values.tenant), tenant);
     }
@@ -240,7 +243,7 @@ fn has_warned(world: &World, attempt: &RegistrationAttempt) -> bool {
         .iter()
         .find(|(key, _)| key.server == attempt.server.name && key.tenant != attempt.tenant);
     let usual_answer = other_tenant.map_or(&Value::Null, |(_, other)| &other.confirmation);
-    warns(answer, usual_answer)
+    has_more_warnings(answer, usual_answer)
 }
 
 declare!(the_tenant_is_registered: StartsBackend);
@@ -249,7 +252,7 @@ declare!(the_tenant_is_registered: StartsBackend);
 #[given(expr = "the tenant {string} is registered at the {string} server")]
 #[when(expr = "the tenant {string} is registered at the {string} server")]
 async fn the_tenant_is_registered(world: &mut World, tenant: String, server: String) -> StepResult {
-    register_at(world, &server, &tenant, None).await
+    register_at_each_server(world, &server, &tenant, None).await
 }
 
 declare!(the_tenant_is_registered_with_the_text: StartsBackend);
@@ -262,7 +265,7 @@ async fn the_tenant_is_registered_with_the_text(
     server: String,
     text: String,
 ) -> StepResult {
-    register_at(world, &server, &tenant, Some(&text)).await
+    register_at_each_server(world, &server, &tenant, Some(&text)).await
 }
 
 declare!(the_tenant_is_registered_with_much: StartsBackend);
@@ -276,7 +279,7 @@ async fn the_tenant_is_registered_with_much(
 ) -> StepResult {
     let text = SPECIAL_CHARACTERS.repeat(LARGE_TEXT_BYTES.div_ceil(SPECIAL_CHARACTERS.len()));
     let end = text.floor_char_boundary(LARGE_TEXT_BYTES);
-    register_at(world, &server, &tenant, Some(&text[..end])).await
+    register_at_each_server(world, &server, &tenant, Some(&text[..end])).await
 }
 
 declare!(the_tenant_is_registered_at_once: StartsBackend);
@@ -311,7 +314,9 @@ async fn the_tenant_is_registered_at_once(
 
     for (registration, answer) in registrations.iter().zip(answers) {
         let PreparedRegistration { server, invocation, values } = registration;
-        let outcome = confirm(world, server, invocation, values, interpret(answer)).await?;
+        let outcome =
+            confirm_registration(world, server, invocation, values, interpret_answer(answer))
+                .await?;
         outcome.map_err(|problem| registration_failure(server, &problem))?;
     }
     Ok(())

@@ -10,7 +10,7 @@ use super::{
     answer::{as_text, scalars},
     backend::tenant_values,
     environment::containers,
-    server::{needs_config, running_servers},
+    server::{running_servers, skip_until_configured},
     tools::ToolPurpose,
 };
 use crate::{
@@ -40,7 +40,7 @@ async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step
 
     let mut replaced_pods = Vec::new();
     for ServerRollout { server, variables } in rollouts {
-        let pod = world.stage.ready_pod(server, None).await?;
+        let pod = world.stage.await_ready_pod(server, None).await?;
         let old_uid = pod["metadata"]["uid"].clone();
         faults::record_fault_start(world, &format!("{} is rolled out", server.workload.name));
 
@@ -62,7 +62,7 @@ async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step
     }
 
     for (server, old_uid) in replaced_pods {
-        world.stage.ready_pod(server, Some(&old_uid)).await?;
+        world.stage.await_ready_pod(server, Some(&old_uid)).await?;
     }
     Ok(())
 }
@@ -91,7 +91,7 @@ declare!(the_server_is_deleted: InjectsFault);
 #[when(expr = "the {string} server is deleted")]
 async fn the_server_is_deleted(world: &mut World, server: String) -> StepResult {
     for server in running_servers(world, &server).await? {
-        let pod = world.stage.ready_pod(&server, None).await?;
+        let pod = world.stage.await_ready_pod(&server, None).await?;
         faults::record_fault_start(world, &format!("the {} MCP server is deleted", server.name));
         let target = world.stage.target().await?;
         fault::delete_pod(target.as_ref(), &pod, Deletion::InOrder).await?;
@@ -126,7 +126,7 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> StepResul
             world.stage.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
         if is_compose {
             // The restart policy of a Compose service might leave the container stopped.
-            fault::order_restart(target.as_ref(), &container).await?;
+            fault::restart_after_next_exit(target.as_ref(), &container).await?;
         }
         fault::terminate_container(target.as_ref(), &container, world.stage.redis_grace_period()?)
             .await?;
@@ -136,12 +136,12 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> StepResul
 
 /// Returns the failure that skips the scenario until the config file says which environment
 /// variables define a tenant.
-pub(super) fn unknown_environment(servers: &[TenantServer]) -> StepResult<Failure> {
+pub(super) fn needs_tenant_variables_failure(servers: &[TenantServer]) -> StepResult<Failure> {
     let mut sections = Vec::new();
     for server in servers.iter().filter(|server| server.config.environment.is_empty()) {
         sections.push((server, suggested_environment(server)?));
     }
-    Ok(needs_config(
+    Ok(skip_until_configured(
         "the documents do not say which environment variables define a tenant",
         &sections,
     ))
@@ -187,7 +187,7 @@ async fn the_server_has_a_tenant_in_its_environment(
             // The config file names no variables. Servers that are modelled on this crate's example
             // server have the tool `list_tenants`, and read the variable `TENANTS`.
             if !server.tools.iter().any(|tool| tool.name == "list_tenants") {
-                return Err(unknown_environment(&servers)?);
+                return Err(needs_tenant_variables_failure(&servers)?);
             }
             let arguments = server.invocation(ToolPurpose::Register)?.arguments;
             templates.insert("TENANTS".to_owned(), json!([arguments]));
@@ -206,7 +206,7 @@ async fn the_server_has_a_tenant_in_its_environment(
     // A server is not to blame if it fails to start with a variable that was only a guess.
     let has_guessed = !world.state.get::<TenantsState>().in_guessed_variable.is_empty();
     if has_guessed && result.as_ref().is_err_and(Failure::is_violation) {
-        return Err(unknown_environment(&servers)?);
+        return Err(needs_tenant_variables_failure(&servers)?);
     }
     result
 }
@@ -259,7 +259,7 @@ async fn redis_is_scaled_up_again(world: &mut World) -> StepResult {
     target.patch(&redis.workload, &json!({ "spec": { "replicas": 1 } })).await?;
 
     faults::record_healing_of_redis(world, std::time::Instant::now());
-    world.redis_becomes_ready(None).await?;
+    world.await_redis_ready(None).await?;
     faults::record_fault_healing(world, "Redis is scaled up again");
     Ok(())
 }

@@ -12,7 +12,7 @@
 use super::{
     TenantKey, TenantsState,
     backend::{PASSWORD, PlaceholderValues},
-    tools::{DiscoveryError, ToolInvocation, ToolPurpose, discover},
+    tools::{DiscoveryError, ToolInvocation, ToolPurpose, discover_invocation},
 };
 use crate::{
     base::wait::{Look, Until},
@@ -30,7 +30,7 @@ use crate::{
         },
     },
     survival::traffic::{Client, McpEndpoint, Tool, ToolListResult},
-    systems::mcp::workloads::{ConfiguredServer, SERVERS},
+    systems::mcp::workloads::{ConfiguredServer, DOCUMENTED_SERVERS},
     targets::{Applied, Capability, ContainerRef},
 };
 use serde_json::{Value, json};
@@ -96,20 +96,24 @@ impl TenantServer {
             (ToolPurpose::Register, None) => &self.config.register,
             (ToolPurpose::Call, _) => &self.config.call,
         };
-        discover(&self.tools, self.kind, purpose, config)
-            .map_err(|DiscoveryError { problem, lines }| self.needs_config(&problem, lines))
+        discover_invocation(&self.tools, self.kind, purpose, config).map_err(
+            |DiscoveryError { problem, lines }| self.skip_until_configured(&problem, lines),
+        )
     }
 
-    /// Calls [`needs_config`] for this server alone. `problem` is a sentence without its subject,
-    /// the server: `has no tool register_tenant`.
-    pub(super) fn needs_config(&self, problem: &str, lines: Vec<String>) -> Failure {
-        needs_config(&format!("{self} {problem}"), &[(self, lines)])
+    /// Calls [`skip_until_configured`] for this server alone. `problem` is a sentence without its
+    /// subject, the server: `has no tool register_tenant`.
+    pub(super) fn skip_until_configured(&self, problem: &str, lines: Vec<String>) -> Failure {
+        skip_until_configured(&format!("{self} {problem}"), &[(self, lines)])
     }
 }
 
 /// Returns the failure that skips the scenario until the config file has these lines for each
 /// server.
-pub(super) fn needs_config(problem: &str, sections: &[(&TenantServer, Vec<String>)]) -> Failure {
+pub(super) fn skip_until_configured(
+    problem: &str,
+    sections: &[(&TenantServer, Vec<String>)],
+) -> Failure {
     let yaml: String =
         sections.iter().map(|(server, lines)| config_section(server, lines)).collect();
     Failure::skipped(format!("{problem}. Adapt these lines and add them to {FILE}:\nmcp:{yaml}"))
@@ -123,9 +127,9 @@ fn config_section(server: &TenantServer, lines: &[String]) -> String {
 
 /// Returns the failure for a documented port that no Service has. It is a violation only if the
 /// server's workload is in the manifests.
-pub(in crate::systems::mcp) fn missing_server(set: &ManifestSet, port: u64) -> Failure {
+pub(in crate::systems::mcp) fn missing_server_failure(set: &ManifestSet, port: u64) -> Failure {
     // `SERVERS` does not list the calculator, because that server has no tenants.
-    let name = SERVERS
+    let name = DOCUMENTED_SERVERS
         .iter()
         .find(|(_name, documented_port, _database)| *documented_port == port)
         .map_or("calculator", |(name, ..)| *name);
@@ -152,7 +156,8 @@ impl ScenarioStage {
     fn find_server(&self, name: &str) -> StepResult<TenantServer> {
         let set = self.set()?;
         let candidates = self.configured_servers()?;
-        let documented = SERVERS.iter().find(|(documented_name, ..)| *documented_name == name);
+        let documented =
+            DOCUMENTED_SERVERS.iter().find(|(documented_name, ..)| *documented_name == name);
         let documented_port = documented.map(|(_, port, _)| *port);
         let documented_database = documented.map(|(_, _, database)| *database);
         let not_found_failure = || not_found(&set, name, documented_port);
@@ -206,7 +211,7 @@ impl ScenarioStage {
     /// why.
     fn testable_servers(&self) -> StepResult<ServerSelection> {
         let mut servers = Vec::new();
-        for (name, ..) in SERVERS {
+        for (name, ..) in DOCUMENTED_SERVERS {
             match self.find_server(name) {
                 Ok(server) => servers.push(server),
                 // A server that exists but cannot be reached must not be skipped silently.
@@ -220,7 +225,7 @@ impl ScenarioStage {
         let applied = self.applied()?;
         let Some(best_rank) = servers.iter().map(|server| test_rank(applied, server)).min() else {
             // No server was found. Looking for the first one again reports why.
-            let (first_name, ..) = SERVERS[0];
+            let (first_name, ..) = DOCUMENTED_SERVERS[0];
             let server = self.find_server(first_name)?;
             return Ok(ServerSelection { tested: vec![server], untested: Vec::new() });
         };
@@ -280,7 +285,7 @@ impl ScenarioStage {
         }
 
         self.start_server(&server).await?;
-        match self.ready_pod(&server, None).await {
+        match self.await_ready_pod(&server, None).await {
             Ok(_) => Ok(false),
             Err(failure) if failure.is_violation() => Ok(true),
             Err(failure) => Err(failure),
@@ -289,7 +294,7 @@ impl ScenarioStage {
 
     /// Waits until the server has exactly one pod, which is ready. If `replaced_uid` is given, the
     /// pod must have another uid. Returns that pod.
-    pub(super) async fn ready_pod(
+    pub(super) async fn await_ready_pod(
         &mut self,
         server: &TenantServer,
         replaced_uid: Option<&Value>,
@@ -306,7 +311,7 @@ impl ScenarioStage {
         &mut self,
         server: &TenantServer,
     ) -> StepResult<ContainerRef> {
-        let pod = self.ready_pod(server, None).await?;
+        let pod = self.await_ready_pod(server, None).await?;
         Ok(container_in(&pod, &server.container))
     }
 }
@@ -314,7 +319,7 @@ impl ScenarioStage {
 /// Returns the failure for a server whose workload, Service or container cannot be found.
 fn not_found(set: &ManifestSet, name: &str, documented_port: Option<u64>) -> Failure {
     match documented_port {
-        Some(port) => missing_server(set, port),
+        Some(port) => missing_server_failure(set, port),
         None => Failure::violated(format!("the manifests have no server {name}")),
     }
 }
@@ -430,7 +435,11 @@ async fn wait_for_pod(world: &mut World, server: &TenantServer) -> StepResult {
         Some(injected) if !server.is_example => Some(injected.message),
         _ => None,
     };
-    world.stage.ready_pod(server, None).await.map_err(|failure| failure.unless(skip_reason))?;
+    world
+        .stage
+        .await_ready_pod(server, None)
+        .await
+        .map_err(|failure| failure.unless(skip_reason))?;
     Ok(())
 }
 
@@ -474,12 +483,14 @@ async fn find_endpoint(world: &mut World, server: &mut TenantServer) -> StepResu
 
         if let Some(header) = rejection.suggested_header() {
             let problem = format!("rejects the test client ({})", rejection.reason);
-            return Err(server.needs_config(&problem, vec!["headers:".into(), header.into()]));
+            return Err(
+                server.skip_until_configured(&problem, vec!["headers:".into(), header.into()])
+            );
         }
     }
 
     let problem = format!("does not speak MCP's Streamable HTTP at {}", paths.join(" or "));
-    Err(server.needs_config(&problem, vec!["path: /PATH".into()]))
+    Err(server.skip_until_configured(&problem, vec!["path: /PATH".into()]))
 }
 
 /// An HTTP answer to `tools/list` that is not MCP.

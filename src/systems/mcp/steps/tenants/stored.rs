@@ -21,7 +21,7 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{Failure, Premise, StepResult, World, data},
     survival::traffic::{Client, Endpoint, Load, ToolCallResult},
-    systems::mcp::workloads::SERVERS,
+    systems::mcp::workloads::DOCUMENTED_SERVERS,
 };
 use cucumber::{given, then, when};
 use serde_json::Value;
@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a new tenant is registered while waiting for a server to reconnect.
 const REGISTRATION_INTERVAL: Duration = Duration::from_secs(2);
 /// With so many other keys, a server that reads only the first page of `SCAN` misses tenants.
-const OTHER_KEYS: u64 = 5000;
+const OTHER_KEY_COUNT: u64 = 5000;
 /// If there are more tenants than this, only an evenly spaced selection is called.
 const MAX_CALLS: usize = 50;
 /// The id of a tenant that is stored under the key prefix of another server.
@@ -51,7 +51,7 @@ struct TenantSample {
     /// The value that the server wrote to Redis.
     json: String,
     /// The scenario's own record of the tenant.
-    tenant: RegisteredTenant,
+    record: RegisteredTenant,
 }
 
 impl TenantSample {
@@ -64,8 +64,8 @@ impl TenantSample {
     }
 
     /// Returns the scenario's record for a copy with this id.
-    fn tenant_for(&self, copy_id: &str) -> StepResult<RegisteredTenant> {
-        let mut copy = self.tenant.clone();
+    fn record_for(&self, copy_id: &str) -> StepResult<RegisteredTenant> {
+        let mut copy = self.record.clone();
         if let ExpectedAnswer::Answer(answer) = &mut copy.expected {
             *answer = serde_json::from_str(&answer.to_string().replace(&self.id, copy_id))?;
         }
@@ -87,11 +87,11 @@ impl World {
 /// Returns the string under the key, or `None` if the key does not exist. A key of another type is
 /// a violation.
 async fn stored_text(world: &mut World, database: u64, key: &str) -> StepResult<Option<String>> {
-    let key_type = world.in_database(database, &["TYPE", key]).await?;
+    let key_type = world.command_in_database(database, &["TYPE", key]).await?;
     match as_text(&key_type).as_str() {
         "none" => Ok(None),
         "string" => {
-            let value = world.in_database(database, &["GET", key]).await?;
+            let value = world.command_in_database(database, &["GET", key]).await?;
             Ok(Some(as_text(&value)))
         }
         other => Err(Failure::violated(format!(
@@ -107,7 +107,7 @@ async fn check_key(
     database: u64,
     key: &str,
 ) -> StepResult {
-    let ttl = world.in_database(database, &["TTL", key]).await?;
+    let ttl = world.command_in_database(database, &["TTL", key]).await?;
     match ttl.as_i64() {
         Some(NO_EXPIRY) => Ok(()),
         Some(seconds @ 0..) => {
@@ -187,10 +187,10 @@ async fn take_sample(
         let reason = format!("{server} does not store its tenants under {}", server.redis_key("*"));
         return Err(Failure::skipped(reason));
     };
-    world.in_database(server.database, &["DEL", &server.redis_key(&id)]).await?;
+    world.command_in_database(server.database, &["DEL", &server.redis_key(&id)]).await?;
 
     let tenant = world.registered_tenant(server, &id)?;
-    Ok(TenantSample { id, json, tenant })
+    Ok(TenantSample { id, json, record: tenant })
 }
 
 /// Writes a valid tenant to the server's database, under the key prefix of another server.
@@ -201,7 +201,7 @@ async fn write_foreign_tenant(
 ) -> StepResult {
     let key = format!("mcp:other:tenant:{FOREIGN_TENANT}");
     let json = sample.json_for(FOREIGN_TENANT);
-    world.in_database(server.database, &["SET", &key, &json]).await?;
+    world.command_in_database(server.database, &["SET", &key, &json]).await?;
     Ok(())
 }
 
@@ -269,7 +269,7 @@ async fn the_tenant_is_stored_in_its_own_database(
 ) -> StepResult {
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
-        let database = SERVERS
+        let database = DOCUMENTED_SERVERS
             .iter()
             .find(|(name, ..)| *name == server.name)
             .map_or(server.database, |(.., documented_database)| *documented_database);
@@ -365,8 +365,8 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
         let sample = take_sample(world, &server, None).await?;
         write_foreign_tenant(world, &server, &sample).await?;
         // A bulk load runs the command once for each number, which replaces `{}`.
-        let other_keys = Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEYS);
-        data::load(world, server.database, other_keys, OTHER_KEYS).await?;
+        let other_keys = Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEY_COUNT);
+        data::load(world, server.database, other_keys, OTHER_KEY_COUNT).await?;
     }
 
     for server in running_servers(world, &name).await? {
@@ -376,7 +376,7 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
             let text = if number.is_multiple_of(2) { DEFAULT_TEXT } else { "invoices" };
             let tenant = format!("tenant{number}");
             register_tenant(world, &server, &tenant, Some(text)).await?;
-            world.state.get_mut::<TenantsState>().numbered.push(server.tenant_key(&tenant));
+            world.state.get_mut::<TenantsState>().numbered_tenants.push(server.tenant_key(&tenant));
         }
     }
     Ok(())
@@ -414,8 +414,8 @@ async fn write_numbered_tenants(
     let state = world.state.get_mut::<TenantsState>();
     for number in 0..count {
         let tenant = format!("t{number}");
-        state.tenants.insert(server.tenant_key(&tenant), sample.tenant_for(&tenant)?);
-        state.numbered.push(server.tenant_key(&tenant));
+        state.tenants.insert(server.tenant_key(&tenant), sample.record_for(&tenant)?);
+        state.numbered_tenants.push(server.tenant_key(&tenant));
     }
     Ok(())
 }
@@ -429,7 +429,9 @@ async fn write_invalid_entries(world: &mut World, server: &TenantServer) -> Step
         ("RPUSH", "a-queue", "1"),
     ];
     for (command, id, value) in entries {
-        world.in_database(server.database, &[command, &server.redis_key(id), value]).await?;
+        world
+            .command_in_database(server.database, &[command, &server.redis_key(id), value])
+            .await?;
     }
     Ok(())
 }
@@ -447,7 +449,9 @@ async fn another_server_writes(
     for server in running_servers(world, &server).await? {
         let sample = take_sample(world, &server, Some(&text)).await?;
         let json = sample.json_for(&tenant);
-        world.in_database(server.database, &["SET", &server.redis_key(&tenant), &json]).await?;
+        world
+            .command_in_database(server.database, &["SET", &server.redis_key(&tenant), &json])
+            .await?;
     }
     Ok(())
 }
@@ -487,7 +491,7 @@ async fn the_server_has_these_tenants(
 
 /// Returns the ids of the server's tenants that earlier steps created in bulk.
 fn numbered_tenants(world: &World, server: &TenantServer) -> Vec<String> {
-    let numbered = &world.state.get::<TenantsState>().numbered;
+    let numbered = &world.state.get::<TenantsState>().numbered_tenants;
     numbered.iter().filter(|key| key.server == server.name).map(|key| key.tenant.clone()).collect()
 }
 
@@ -501,7 +505,7 @@ async fn check_tenants_are_in_memory(
     for tenant in tenants {
         let key = server.redis_key(tenant);
         check_key(world, server, server.database, &key).await?;
-        world.in_database(server.database, &["RENAME", &key, &hidden_key(tenant)]).await?;
+        world.command_in_database(server.database, &["RENAME", &key, &hidden_key(tenant)]).await?;
     }
 
     for tenant in tenants {
@@ -511,7 +515,7 @@ async fn check_tenants_are_in_memory(
             return Err(server.violation(message).titled(&title));
         }
         let key = server.redis_key(tenant);
-        world.in_database(server.database, &["RENAME", &hidden_key(tenant), &key]).await?;
+        world.command_in_database(server.database, &["RENAME", &hidden_key(tenant), &key]).await?;
     }
     Ok(())
 }
@@ -535,5 +539,5 @@ declare!(redis_takes_no_more_writes: InjectsFault);
 #[when("Redis takes no more writes")]
 async fn redis_takes_no_more_writes(world: &mut World) -> StepResult {
     // This Redis has no replica, so requiring one blocks all writes.
-    world.in_database(0, &["CONFIG", "SET", "min-replicas-to-write", "1"]).await.map(drop)
+    world.command_in_database(0, &["CONFIG", "SET", "min-replicas-to-write", "1"]).await.map(drop)
 }

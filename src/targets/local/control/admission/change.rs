@@ -27,7 +27,7 @@ const MUTABLE_STATEFUL_SET_FIELDS: &[&str] = &[
 ];
 
 /// Fields for which an empty value differs from a missing one.
-const SET_WHEN_EMPTY: &[&str] = &["storageClassName", "affinity"];
+const SIGNIFICANT_WHEN_EMPTY: &[&str] = &["storageClassName", "affinity"];
 
 /// Refuses an update that the API server would refuse.
 pub(in super::super) fn check(
@@ -281,7 +281,7 @@ fn normalize(value: &Value, name: &str, parent: &str) -> Value {
     };
 
     let is_empty = [json!({}), json!([]), json!(""), json!(0), json!(false)].contains(&normalized);
-    if is_empty && !SET_WHEN_EMPTY.contains(&name) { Value::Null } else { normalized }
+    if is_empty && !SIGNIFICANT_WHEN_EMPTY.contains(&name) { Value::Null } else { normalized }
 }
 
 #[cfg(test)]

@@ -36,9 +36,9 @@ pub(in super::super) struct PodSecurityControl {
     /// The Pod Security levels that include the control.
     levels: &'static [&'static str],
     /// The minor version of Kubernetes that introduced the control.
-    since: u32,
+    since_minor_version: u32,
     /// The requirement, worded to follow "the pod must" in the refusal.
-    must: &'static str,
+    requirement: &'static str,
     /// Whether one part of a pod violates the control. A part is the spec itself or a container.
     is_violated: fn(pod_spec: &Value, part: &Value) -> bool,
 }
@@ -48,22 +48,22 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
     PodSecurityControl {
         name: "forbidden AppArmor profile",
         levels: BOTH_LEVELS,
-        since: 0,
-        must: "not set securityContext.appArmorProfile.type to \"Unconfined\"",
+        since_minor_version: 0,
+        requirement: "not set securityContext.appArmorProfile.type to \"Unconfined\"",
         is_violated: |_, part| text(part, "/securityContext/appArmorProfile/type") == "Unconfined",
     },
     PodSecurityControl {
         name: "non-default capabilities",
         levels: BASELINE_ONLY,
-        since: 0,
-        must: "add only the default capabilities of a container",
+        since_minor_version: 0,
+        requirement: "add only the default capabilities of a container",
         is_violated: |_, part| adds_capability_beyond(part, DEFAULT_CAPABILITIES),
     },
     PodSecurityControl {
         name: "host namespaces",
         levels: BOTH_LEVELS,
-        since: 0,
-        must: "not set hostNetwork, hostPID or hostIPC",
+        since_minor_version: 0,
+        requirement: "not set hostNetwork, hostPID or hostIPC",
         is_violated: |_, part| {
             ["hostNetwork", "hostPID", "hostIPC"].into_iter().any(|field| part[field] == true)
         },
@@ -71,15 +71,15 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
     PodSecurityControl {
         name: "hostPath volumes",
         levels: BASELINE_ONLY,
-        since: 0,
-        must: "not have one",
+        since_minor_version: 0,
+        requirement: "not have one",
         is_violated: |_, part| list(part, "/volumes").iter().any(|volume| has(volume, "/hostPath")),
     },
     PodSecurityControl {
         name: "hostPort",
         levels: BOTH_LEVELS,
-        since: 0,
-        must: "not open a port of the node",
+        since_minor_version: 0,
+        requirement: "not open a port of the node",
         is_violated: |pod_spec, part| {
             list(part, "/ports").iter().any(|port| {
                 pod_spec["hostNetwork"] == true || json::number(port, "/hostPort").unwrap_or(0) != 0
@@ -89,22 +89,22 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
     PodSecurityControl {
         name: "privileged",
         levels: BOTH_LEVELS,
-        since: 0,
-        must: "not set securityContext.privileged=true",
+        since_minor_version: 0,
+        requirement: "not set securityContext.privileged=true",
         is_violated: |_, part| part["securityContext"]["privileged"] == true,
     },
     PodSecurityControl {
         name: "seccompProfile",
         levels: BASELINE_ONLY,
-        since: 19,
-        must: "not set securityContext.seccompProfile.type to \"Unconfined\"",
+        since_minor_version: 19,
+        requirement: "not set securityContext.seccompProfile.type to \"Unconfined\"",
         is_violated: |_, part| text(part, "/securityContext/seccompProfile/type") == "Unconfined",
     },
     PodSecurityControl {
         name: "forbidden sysctls",
         levels: BOTH_LEVELS,
-        since: 0,
-        must: "set only safe sysctls",
+        since_minor_version: 0,
+        requirement: "set only safe sysctls",
         is_violated: |_, part| {
             list(part, "/securityContext/sysctls")
                 .iter()
@@ -114,8 +114,8 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
     PodSecurityControl {
         name: "allowPrivilegeEscalation != false",
         levels: RESTRICTED_ONLY,
-        since: 8,
-        must: "set securityContext.allowPrivilegeEscalation=false",
+        since_minor_version: 8,
+        requirement: "set securityContext.allowPrivilegeEscalation=false",
         is_violated: |_, part| {
             is_container(part) && part["securityContext"]["allowPrivilegeEscalation"] != false
         },
@@ -123,8 +123,8 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
     PodSecurityControl {
         name: "unrestricted capabilities",
         levels: RESTRICTED_ONLY,
-        since: 22,
-        must: "set securityContext.capabilities.drop=[\"ALL\"] and add at most NET_BIND_SERVICE",
+        since_minor_version: 22,
+        requirement: "set securityContext.capabilities.drop=[\"ALL\"] and add at most NET_BIND_SERVICE",
         is_violated: |_, part| {
             let drops_all =
                 list(part, "/securityContext/capabilities/drop").iter().any(|name| *name == "ALL");
@@ -134,8 +134,8 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
     PodSecurityControl {
         name: "restricted volume types",
         levels: RESTRICTED_ONLY,
-        since: 0,
-        must: "use a claim for such storage",
+        since_minor_version: 0,
+        requirement: "use a claim for such storage",
         is_violated: |_, part| {
             list(part, "/volumes").iter().any(|volume| {
                 RESTRICTED_VOLUME_TYPES.split(' ').all(|source| volume[source].is_null())
@@ -145,8 +145,8 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
     PodSecurityControl {
         name: "runAsNonRoot != true",
         levels: RESTRICTED_ONLY,
-        since: 0,
-        must: "have securityContext.runAsNonRoot=true",
+        since_minor_version: 0,
+        requirement: "have securityContext.runAsNonRoot=true",
         is_violated: |pod_spec, part| {
             lacks_setting(pod_spec, part, "/securityContext/runAsNonRoot", |value| *value == true)
         },
@@ -154,15 +154,15 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
     PodSecurityControl {
         name: "runAsUser=0",
         levels: RESTRICTED_ONLY,
-        since: 23,
-        must: "not set securityContext.runAsUser=0",
+        since_minor_version: 23,
+        requirement: "not set securityContext.runAsUser=0",
         is_violated: |_, part| part["securityContext"]["runAsUser"] == 0,
     },
     PodSecurityControl {
         name: "seccompProfile",
         levels: RESTRICTED_ONLY,
-        since: 19,
-        must: "have securityContext.seccompProfile.type \"RuntimeDefault\" or \"Localhost\"",
+        since_minor_version: 19,
+        requirement: "have securityContext.seccompProfile.type \"RuntimeDefault\" or \"Localhost\"",
         is_violated: |pod_spec, part| {
             lacks_setting(pod_spec, part, "/securityContext/seccompProfile/type", |value| {
                 *value != "Unconfined"
@@ -191,7 +191,9 @@ pub(in super::super) fn check(store: &ClusterStore, pod: &Value) -> Result<(), A
 
     let violations: Vec<String> = CONTROLS
         .iter()
-        .filter(|control| control.levels.contains(&level) && control.since <= minor_version)
+        .filter(|control| {
+            control.levels.contains(&level) && control.since_minor_version <= minor_version
+        })
         .filter_map(|control| describe_violation(control, &pod["spec"]))
         .collect();
     if violations.is_empty() {
@@ -214,7 +216,7 @@ fn describe_violation(control: &PodSecurityControl, pod_spec: &Value) -> Option<
         return None;
     }
 
-    Some(format!("{} ({} must {})", control.name, offenders.join(" and "), control.must))
+    Some(format!("{} ({} must {})", control.name, offenders.join(" and "), control.requirement))
 }
 
 fn describe_part(part: &Value) -> String {

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 type QuotaUsage = BTreeMap<String, u64>;
 
 /// A count of one, in thousandths.
-const ONE: u64 = 1000;
+const ONE_IN_MILLIS: u64 = 1000;
 
 /// Refuses a new or changed object that needs more than a quota has left.
 pub(in super::super) fn check(store: &ClusterStore, object: &Value) -> Result<(), ApiRefusal> {
@@ -158,8 +158,8 @@ fn meets_scope_expression(expression: &Value, scopes: &Map<String, Value>) -> bo
 /// Returns the amounts that the object counts towards a quota.
 fn usage(object: &Value) -> QuotaUsage {
     let mut usage = QuotaUsage::new();
-    usage.insert(format!("count/{}", qualified_resource(object)), ONE);
-    usage.insert(qualified_resource(object), ONE);
+    usage.insert(format!("count/{}", qualified_resource(object)), ONE_IN_MILLIS);
+    usage.insert(qualified_resource(object), ONE_IN_MILLIS);
 
     match text(object, "/kind") {
         "Pod" if matches!(text(object, "/status/phase"), "Succeeded" | "Failed") => {
@@ -190,7 +190,7 @@ fn add_claim_usage(usage: &mut QuotaUsage, claim: &Value) {
         format!("{}.storageclass.storage.k8s.io/", text(claim, "/spec/storageClassName"));
 
     for prefix in ["", class_prefix.as_str()] {
-        usage.insert(format!("{prefix}persistentvolumeclaims"), ONE);
+        usage.insert(format!("{prefix}persistentvolumeclaims"), ONE_IN_MILLIS);
         usage.insert(format!("{prefix}requests.storage"), size);
     }
 }
@@ -200,8 +200,9 @@ fn add_service_usage(usage: &mut QuotaUsage, service: &Value) {
         .iter()
         .filter_map(|port| json::number(port, "/nodePort"))
         .filter(|node_port| *node_port > 0);
-    usage.insert("services.nodeports".into(), node_ports.map(|_| ONE).sum());
+    usage.insert("services.nodeports".into(), node_ports.map(|_| ONE_IN_MILLIS).sum());
 
-    let load_balancers = if text(service, "/spec/type") == "LoadBalancer" { ONE } else { 0 };
+    let load_balancers =
+        if text(service, "/spec/type") == "LoadBalancer" { ONE_IN_MILLIS } else { 0 };
     usage.insert("services.loadbalancers".into(), load_balancers);
 }

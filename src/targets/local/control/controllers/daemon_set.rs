@@ -17,7 +17,7 @@ use super::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-const SOURCE: &str = "daemonset-controller";
+const EVENT_SOURCE: &str = "daemonset-controller";
 const HASH_LABEL: &str = "/metadata/labels/controller-revision-hash";
 
 /// The key and the effect of each taint that all daemon pods tolerate.
@@ -112,7 +112,14 @@ fn create_pod(
     let store = context.store;
     if let Err(refusal) = pods::create(store, pod, context.options.toleration) {
         let message = format!("Error creating: {refusal}");
-        events::record_event_once(store, set, EventType::Warning, "FailedCreate", &message, SOURCE);
+        events::record_event_once(
+            store,
+            set,
+            EventType::Warning,
+            "FailedCreate",
+            &message,
+            EVENT_SOURCE,
+        );
     }
 }
 

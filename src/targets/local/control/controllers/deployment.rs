@@ -21,7 +21,7 @@ use super::{
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
-const SOURCE: &str = "deployment-controller";
+const EVENT_SOURCE: &str = "deployment-controller";
 const HASH_LABEL: &str = "pod-template-hash";
 const REVISION_ANNOTATION: &str = "/metadata/annotations/deployment.kubernetes.io~1revision";
 const DEFAULT_REVISION_HISTORY_LIMIT: i64 = 10;
@@ -192,7 +192,7 @@ fn create_replica_set(
             EventType::Warning,
             "ReplicaSetCreateError",
             &refusal.to_string(),
-            SOURCE,
+            EVENT_SOURCE,
         ),
     }
 }
@@ -215,7 +215,14 @@ fn record_scaling(
     let direction = if to >= from { "up" } else { "down" };
     let message = format!("Scaled {direction} replica set {set_name} from {from} to {to}");
     let reason = "ScalingReplicaSet";
-    events::record_event(context.store, deployment, EventType::Normal, reason, &message, SOURCE);
+    events::record_event(
+        context.store,
+        deployment,
+        EventType::Normal,
+        reason,
+        &message,
+        EVENT_SOURCE,
+    );
 }
 
 /// Removes the oldest ReplicaSets beyond `revisionHistoryLimit`, once they are empty.

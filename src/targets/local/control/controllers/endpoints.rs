@@ -223,7 +223,7 @@ fn publishes_not_ready(service: &Value) -> bool {
 /// has to run, because Docker resolves the name of a running container whether it is healthy or
 /// not.
 fn is_serving(pod: &Value) -> bool {
-    let is_from_compose = pod["metadata"]["labels"].get(compose::SERVICE).is_some();
+    let is_from_compose = pod["metadata"]["labels"].get(compose::SERVICE_LABEL).is_some();
     pods::is_ready(pod)
         || (is_from_compose && json::has(pod, "/status/containerStatuses/0/state/running"))
 }

@@ -16,7 +16,7 @@ use super::{
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
-const SOURCE: &str = "job-controller";
+const EVENT_SOURCE: &str = "job-controller";
 const DEFAULT_BACKOFF_LIMIT: usize = 6;
 /// The wait after the first failed pod. It doubles with each further failure.
 const INITIAL_BACKOFF_SECONDS: u64 = 10;
@@ -118,12 +118,19 @@ fn create_pods(context: &ControllerContext<'_>, job: &Value, count: usize) {
             Ok(pod) => {
                 let message = format!("Created pod: {}", text(&pod, "/metadata/name"));
                 let reason = "SuccessfulCreate";
-                events::record_event(store, job, EventType::Normal, reason, &message, SOURCE);
+                events::record_event(store, job, EventType::Normal, reason, &message, EVENT_SOURCE);
             }
             Err(refusal) => {
                 let message = format!("Error creating: {refusal}");
                 let reason = "FailedCreate";
-                events::record_event_once(store, job, EventType::Warning, reason, &message, SOURCE);
+                events::record_event_once(
+                    store,
+                    job,
+                    EventType::Warning,
+                    reason,
+                    &message,
+                    EVENT_SOURCE,
+                );
                 return;
             }
         }

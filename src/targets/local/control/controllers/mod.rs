@@ -55,7 +55,7 @@ impl<'a> ControllerContext<'a> {
 
     /// Applies `change` to the stored object, unless the object was deleted or replaced.
     fn update(&self, object: &Value, change: impl FnOnce(&mut Value)) {
-        self.store.update_uid(&json::key(object), &object["metadata"]["uid"], change);
+        self.store.update_if_same_uid(&json::key(object), &object["metadata"]["uid"], change);
     }
 }
 

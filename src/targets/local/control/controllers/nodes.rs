@@ -17,9 +17,9 @@ use super::{
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
-const SOURCE: &str = "node-controller";
-const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+const EVENT_SOURCE: &str = "node-controller";
+const UNREACHABLE_TAINT: &str = "node.kubernetes.io/unreachable";
+const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";
 
 pub(super) fn reconcile(context: &ControllerContext<'_>) {
     let monitor_grace_period = context.options.monitor_grace;
@@ -58,7 +58,7 @@ fn mark_ready(context: &ControllerContext<'_>, node: &Value) {
 }
 
 fn is_unreachable_taint(taint: &Value) -> bool {
-    text(taint, "/key") == UNREACHABLE
+    text(taint, "/key") == UNREACHABLE_TAINT
 }
 
 /// Taints a node that was ready, and marks it and its pods as not ready.
@@ -71,11 +71,12 @@ fn mark_unreachable(context: &ControllerContext<'_>, node: &Value) {
         let message = "Kubelet stopped posting node status.";
         set_condition(node, "Ready", "Unknown", "NodeStatusUnknown", message);
         for effect in ["NoSchedule", "NoExecute"] {
-            let taint = json!({ "key": UNREACHABLE, "effect": effect, "timeAdded": clock::now() });
+            let taint =
+                json!({ "key": UNREACHABLE_TAINT, "effect": effect, "timeAdded": clock::now() });
             list_mut(entry(&mut node["spec"], "taints")).push(taint);
         }
     });
-    record_node_status(context, node, "NodeNotReady", SOURCE);
+    record_node_status(context, node, "NodeNotReady", EVENT_SOURCE);
 
     for pod in pods_on(context, node).iter().filter(|pod| pods::is_ready(pod)) {
         context.update(pod, |pod| set_condition(pod, "Ready", "False", "", ""));
@@ -86,7 +87,7 @@ fn mark_unreachable(context: &ControllerContext<'_>, node: &Value) {
             EventType::Warning,
             "NodeNotReady",
             message,
-            SOURCE,
+            EVENT_SOURCE,
         );
     }
 }
@@ -105,7 +106,7 @@ fn pods_on(context: &ControllerContext<'_>, node: &Value) -> Vec<Arc<Value>> {
 /// Deletes the pod if it does not tolerate a `NoExecute` taint of its node, or no longer does.
 fn evict_if_due(context: &ControllerContext<'_>, pod: &Value, node: &Value, taint: &Value) {
     let toleration = taint::find_toleration(pod, taint);
-    let is_out_of_service = text(taint, "/key") == OUT_OF_SERVICE && !holds(node, "Ready");
+    let is_out_of_service = text(taint, "/key") == OUT_OF_SERVICE_TAINT && !holds(node, "Ready");
     if is_out_of_service && toleration.is_none() {
         // With this taint an administrator confirms that the node is off, so its pods are removed
         // without waiting for the kubelet.

@@ -17,7 +17,7 @@ use crate::manifest::selector;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-const SOURCE: &str = "replicaset-controller";
+const EVENT_SOURCE: &str = "replicaset-controller";
 
 pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
     let desired = usize::try_from(number(set, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
@@ -59,7 +59,7 @@ fn create_pod(context: &ControllerContext<'_>, set: &Value) -> Result<Arc<Value>
                 EventType::Normal,
                 "SuccessfulCreate",
                 &message,
-                SOURCE,
+                EVENT_SOURCE,
             );
         }
         Err(refusal) => {
@@ -70,7 +70,7 @@ fn create_pod(context: &ControllerContext<'_>, set: &Value) -> Result<Arc<Value>
                 EventType::Warning,
                 "FailedCreate",
                 &message,
-                SOURCE,
+                EVENT_SOURCE,
             );
         }
     }
@@ -86,7 +86,7 @@ fn delete_pod(context: &ControllerContext<'_>, set: &Value, pod: &Value) {
         EventType::Normal,
         "SuccessfulDelete",
         &message,
-        SOURCE,
+        EVENT_SOURCE,
     );
 }
 

@@ -21,7 +21,7 @@ use super::{
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-const SOURCE: &str = "statefulset-controller";
+const EVENT_SOURCE: &str = "statefulset-controller";
 const REVISION_LABEL: &str = "/metadata/labels/controller-revision-hash";
 
 type PodsByOrdinal = BTreeMap<i64, Arc<Value>>;
@@ -395,7 +395,7 @@ fn claim_ordinal(set: &Value, template: &Value, claim: &Value) -> Option<i64> {
 }
 
 fn record_event(context: &ControllerContext<'_>, set: &Value, reason: &str, message: &str) {
-    events::record_event(context.store, set, EventType::Normal, reason, message, SOURCE);
+    events::record_event(context.store, set, EventType::Normal, reason, message, EVENT_SOURCE);
 }
 
 fn record_failed_create(context: &ControllerContext<'_>, set: &Value, message: &str) {
@@ -405,6 +405,6 @@ fn record_failed_create(context: &ControllerContext<'_>, set: &Value, message: &
         EventType::Warning,
         "FailedCreate",
         message,
-        SOURCE,
+        EVENT_SOURCE,
     );
 }

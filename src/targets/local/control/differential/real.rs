@@ -29,7 +29,7 @@ use std::{
 use tempfile::TempDir;
 
 const PROGRAM_FOLDER: &str = "/usr/local/lib/kube-apiserver/bin";
-const LAST_APPLIED: &str =
+const LAST_APPLIED_POINTER: &str =
     "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration";
 const APPLY_PATCH: &str = "application/apply-patch+yaml";
 const MERGE_PATCH: &str = "application/merge-patch+json";
@@ -58,7 +58,7 @@ pub(super) struct RealApiServer {
     /// The working directory of all programs.
     folder: TempDir,
     url: String,
-    bearer: String,
+    bearer_token: String,
 }
 
 impl RealApiServer {
@@ -72,7 +72,7 @@ impl RealApiServer {
             processes: Vec::new(),
             folder: TempDir::new().expect("a folder"),
             url: format!("https://127.0.0.1:{port}"),
-            bearer: random::uid(),
+            bearer_token: random::uid(),
         };
         server.write_credentials();
 
@@ -98,11 +98,11 @@ impl RealApiServer {
             "kind": "Config",
             "current-context": "test",
             "clusters": [{ "name": "test", "cluster": cluster }],
-            "users": [{ "name": "test", "user": { "token": self.bearer } }],
+            "users": [{ "name": "test", "user": { "token": self.bearer_token } }],
             "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "test" } }]
         });
         self.write("kubeconfig", &kubeconfig.to_string());
-        self.write("users.csv", &format!("{},test,1,system:masters\n", self.bearer));
+        self.write("users.csv", &format!("{},test,1,system:masters\n", self.bearer_token));
 
         let output = self.run(
             "openssl",
@@ -163,7 +163,7 @@ impl RealApiServer {
 
     /// Sends a request. Returns the body of the response, or curl's error.
     fn send(&self, method: &str, path: &str, content_type: &str, body: &Value) -> String {
-        let authorization = format!("Authorization: Bearer {}", self.bearer);
+        let authorization = format!("Authorization: Bearer {}", self.bearer_token);
         let content_type = format!("Content-Type: {content_type}");
         let url = format!("{}{path}", self.url);
         let data = body.to_string();
@@ -260,13 +260,13 @@ impl ComparedServer for RealApiServer {
     fn apply(&mut self, request: &ApplyRequest) -> Result<Value, String> {
         // kubectl reads from this annotation which fields an update removes.
         let mut object = request.object.clone();
-        json::set(&mut object, LAST_APPLIED, request.object.to_string().into());
+        json::set(&mut object, LAST_APPLIED_POINTER, request.object.to_string().into());
 
         let mut reply = self.server_side_apply(&object);
         if reply["kind"] == "Status" {
             return Err(self.describe_refusal(request, &reply));
         }
-        pointer::remove(&mut reply, LAST_APPLIED);
+        pointer::remove(&mut reply, LAST_APPLIED_POINTER);
         Ok(reply)
     }
 

@@ -18,7 +18,7 @@ use serde_json::Value;
 use std::{io, path::Path};
 
 /// Changes the container's spec to use BusyBox, if the real image would use it.
-pub(super) fn adapt(
+pub(super) fn adapt_to_busybox(
     spec: &mut ContainerSpec,
     store: &ClusterStore,
     pod: &Value,
@@ -120,8 +120,8 @@ fn program_name(command: &str) -> &str {
 }
 
 fn starts_server(program: &str) -> bool {
-    products::is_redis_with(program, "-server")
-        || products::is_redis_with(program, "-sentinel")
+    products::is_redis_with_suffix(program, "-server")
+        || products::is_redis_with_suffix(program, "-sentinel")
         || program == "docker-entrypoint.sh"
 }
 

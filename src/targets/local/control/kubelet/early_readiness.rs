@@ -9,7 +9,7 @@ use super::{
     super::{super::runtime::Running, json::text},
     pod::PodWorker,
     probe::{ProbeOutcome, ProbeTiming},
-    probe_loops::{FIRST_REPORT, configured_probe, first_tick},
+    probe_loops::{FIRST_STATUS_DELAY, age_at_first_run, configured_probe},
 };
 use crate::base::wait::pause;
 use serde_json::Value;
@@ -33,8 +33,8 @@ impl PodWorker {
         let readiness = configured_probe(container, "readinessProbe").map(ProbeTiming::from_probe);
 
         // Probes without a delay run at once anyway, so the first poll here can wait.
-        let has_no_delay = ready_after(startup, readiness, Duration::ZERO).is_zero();
-        let mut interval = if has_no_delay { FIRST_REPORT } else { FIRST_POLL_INTERVAL };
+        let has_no_delay = age_when_ready(startup, readiness, Duration::ZERO).is_zero();
+        let mut interval = if has_no_delay { FIRST_STATUS_DELAY } else { FIRST_POLL_INTERVAL };
 
         loop {
             pause(interval).await;
@@ -46,7 +46,7 @@ impl PodWorker {
             let age = started_at.elapsed();
             if self.passes_all_probes(container, process).await && self.may_become_ready_early(name)
             {
-                self.mark_ready_early(name, started_at + ready_after(startup, readiness, age));
+                self.mark_ready_early(name, started_at + age_when_ready(startup, readiness, age));
                 return true;
             }
         }
@@ -89,33 +89,35 @@ impl PodWorker {
 
 /// Returns the age at which a real kubelet finds a container ready, if the container's probes pass
 /// from the age `passes_from` on.
-fn ready_after(
+fn age_when_ready(
     startup: Option<ProbeTiming>,
     readiness: Option<ProbeTiming>,
     passes_from: Duration,
 ) -> Duration {
     let age_when_started = match startup {
-        Some(timing) => first_success(timing, Duration::ZERO, first_tick(timing), passes_from),
+        Some(timing) => {
+            age_at_first_success(timing, Duration::ZERO, age_at_first_run(timing), passes_from)
+        }
         None => Duration::ZERO,
     };
     let Some(timing) = readiness else { return age_when_started };
 
-    let first_run = timing.delay.max(age_when_started);
-    let further_successes = timing.successes - 1;
-    first_success(timing, age_when_started, first_run, passes_from)
+    let first_run = timing.initial_delay.max(age_when_started);
+    let further_successes = timing.success_threshold - 1;
+    age_at_first_success(timing, age_when_started, first_run, passes_from)
         + timing.period * further_successes
 }
 
 /// Returns the container's age when a probe first succeeds. The probe is enabled at `enabled_at`,
 /// has its first periodic run at `first_run`, and would pass from `passes_from` on.
-fn first_success(
+fn age_at_first_success(
     timing: ProbeTiming,
     enabled_at: Duration,
     first_run: Duration,
     passes_from: Duration,
 ) -> Duration {
     // A probe without a delay first runs when the kubelet first reports the container as running.
-    if timing.delay.is_zero() && passes_from < enabled_at + FIRST_REPORT {
+    if timing.initial_delay.is_zero() && passes_from < enabled_at + FIRST_STATUS_DELAY {
         return passes_from.max(enabled_at);
     }
 
@@ -152,8 +154,12 @@ mod tests {
             )
         };
         assert_eq!(
-            ready_after(startup.map(rhythm), readiness.map(rhythm), Duration::from_millis(age_ms))
-                .as_millis(),
+            age_when_ready(
+                startup.map(rhythm),
+                readiness.map(rhythm),
+                Duration::from_millis(age_ms)
+            )
+            .as_millis(),
             ready_ms
         );
     }

@@ -124,10 +124,10 @@ fn resolve_value_from(
     value_from: &Value,
 ) -> Result<Option<String>, String> {
     if !value_from["fieldRef"].is_null() {
-        return fields::field(pod, text(value_from, "/fieldRef/fieldPath")).map(Some);
+        return fields::field_value(pod, text(value_from, "/fieldRef/fieldPath")).map(Some);
     }
     if !value_from["resourceFieldRef"].is_null() {
-        return fields::resource(pod, container, &value_from["resourceFieldRef"]).map(Some);
+        return fields::resource_value(pod, container, &value_from["resourceFieldRef"]).map(Some);
     }
 
     let namespace = text(pod, "/metadata/namespace");

@@ -9,7 +9,7 @@ use crate::manifest::Quantity;
 use serde_json::Value;
 
 /// Returns the value of a `fieldRef`. The error is the kubelet's message.
-pub(super) fn field(pod: &Value, path: &str) -> Result<String, String> {
+pub(super) fn field_value(pod: &Value, path: &str) -> Result<String, String> {
     let metadata = &pod["metadata"];
 
     // A path such as `metadata.labels['app']` selects one entry of a map.
@@ -48,7 +48,7 @@ fn format_map(map: &Value) -> String {
 
 /// Returns the value of a `resourceFieldRef` for `container`, or for the container that the
 /// reference names. A limit that is missing or zero stands for the node's allocatable amount.
-pub(super) fn resource(
+pub(super) fn resource_value(
     pod: &Value,
     container: &Value,
     reference: &Value,
@@ -99,14 +99,14 @@ mod tests {
     #[case("status.podIP", "10.244.0.7")]
     fn a_field_is_read_from_the_pod(#[case] path: &str, #[case] value: &str) {
         let pod = json!({ "metadata": { "name": "redis-0", "labels": { "app": "redis" } }, "status": { "podIP": "10.244.0.7" } });
-        assert_eq!(field(&pod, path), Ok(value.to_owned()));
-        assert!(field(&pod, "spec.other").is_err());
+        assert_eq!(field_value(&pod, path), Ok(value.to_owned()));
+        assert!(field_value(&pod, "spec.other").is_err());
     }
 
     #[test]
     fn a_limit_of_zero_is_what_the_node_has() {
         let of = |limits| {
-            resource(
+            resource_value(
                 &json!({}),
                 &json!({ "resources": { "limits": limits } }),
                 &json!({ "resource": "limits.memory" }),
@@ -127,6 +127,6 @@ mod tests {
     ) {
         let container = json!({ "name": "redis", "resources": { "limits": { "memory": "384Mi" }, "requests": { "cpu": "100m" } } });
         let reference = json!({ "resource": resource_name, "divisor": divisor });
-        assert_eq!(resource(&json!({}), &container, &reference), Ok(value.to_owned()));
+        assert_eq!(resource_value(&json!({}), &container, &reference), Ok(value.to_owned()));
     }
 }

@@ -43,24 +43,24 @@ pub(super) enum ProbeOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProbeTiming {
     /// `initialDelaySeconds`.
-    pub(super) delay: Duration,
+    pub(super) initial_delay: Duration,
     pub(super) period: Duration,
     pub(super) timeout: Duration,
     /// `successThreshold`.
-    pub(super) successes: u32,
+    pub(super) success_threshold: u32,
     /// `failureThreshold`.
-    pub(super) failures: u32,
+    pub(super) failure_threshold: u32,
 }
 
 impl ProbeTiming {
     /// Reads the fields of a probe. A field that is missing or zero gets its Kubernetes default.
     pub(super) fn from_probe(probe: &Value) -> Self {
         Self {
-            delay: seconds_or(probe, "initialDelaySeconds", 0),
+            initial_delay: seconds_or(probe, "initialDelaySeconds", 0),
             period: seconds_or(probe, "periodSeconds", 10),
             timeout: seconds_or(probe, "timeoutSeconds", 1),
-            successes: positive_or(probe, "successThreshold", 1),
-            failures: positive_or(probe, "failureThreshold", 3),
+            success_threshold: positive_or(probe, "successThreshold", 1),
+            failure_threshold: positive_or(probe, "failureThreshold", 3),
         }
     }
 }
@@ -92,7 +92,7 @@ impl ProbeStreak {
         self.length = if self.last_result == Some(success) { self.length + 1 } else { 1 };
         self.last_result = Some(success);
 
-        let threshold = if success { timing.successes } else { timing.failures };
+        let threshold = if success { timing.success_threshold } else { timing.failure_threshold };
         (self.length >= threshold).then_some(success)
     }
 }
@@ -336,10 +336,10 @@ mod tests {
         let rhythm = ProbeTiming::from_probe(&json!({}));
         assert_eq!(
             (
-                rhythm.delay.as_secs(),
+                rhythm.initial_delay.as_secs(),
                 rhythm.period.as_secs(),
                 rhythm.timeout.as_secs(),
-                rhythm.failures
+                rhythm.failure_threshold
             ),
             (0, 10, 1, 3)
         );

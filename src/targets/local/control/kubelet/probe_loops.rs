@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// A kubelet reports a container as running within this time of its start.
-pub(super) const FIRST_REPORT: Duration = Duration::from_secs(1);
+pub(super) const FIRST_STATUS_DELAY: Duration = Duration::from_secs(1);
 /// The interval between the first two attempts of a probe without a delay. It doubles each time.
 const FIRST_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest time for which a success of the readiness probe may replace its next runs.
@@ -65,7 +65,7 @@ impl PodWorker {
         };
         let timing = ProbeTiming::from_probe(liveness);
         let mut streak = ProbeStreak::default();
-        let mut next_run = started_at + first_tick(timing);
+        let mut next_run = started_at + age_at_first_run(timing);
         loop {
             wait_for_next_run(next_run, timing, ready_early).await;
             next_run = Instant::now() + timing.period;
@@ -93,13 +93,13 @@ impl PodWorker {
         timing: ProbeTiming,
         process: &Running,
     ) -> bool {
-        if !timing.delay.is_zero() {
+        if !timing.initial_delay.is_zero() {
             return false;
         }
 
         let began = Instant::now();
         let mut interval = FIRST_RETRY_INTERVAL;
-        while began.elapsed() < FIRST_REPORT.min(timing.period) {
+        while began.elapsed() < FIRST_STATUS_DELAY.min(timing.period) {
             if self.probe_once(container, probe, timing, process).await == ProbeOutcome::Success {
                 return true;
             }
@@ -123,7 +123,7 @@ impl PodWorker {
         }
 
         let mut streak = ProbeStreak::default();
-        let mut next_run = started_at + first_tick(timing);
+        let mut next_run = started_at + age_at_first_run(timing);
         loop {
             pause(next_run.saturating_duration_since(Instant::now())).await;
             next_run = Instant::now() + timing.period;
@@ -169,7 +169,8 @@ impl PodWorker {
             self.update_status(name, |status| status.ready = true);
         }
 
-        let first_wait = if timing.delay.is_zero() { timing.period } else { timing.delay };
+        let first_wait =
+            if timing.initial_delay.is_zero() { timing.period } else { timing.initial_delay };
         let mut next_run = started_at + first_wait;
         let mut success_valid_until = started_at;
         loop {
@@ -191,7 +192,7 @@ impl PodWorker {
                 self.update_status(name, |status| status.ready = is_ready);
             }
             success_valid_until = if verdict == Some(true) {
-                began + MAX_SUCCESS_REUSE.min(timing.period * timing.failures)
+                began + MAX_SUCCESS_REUSE.min(timing.period * timing.failure_threshold)
             } else {
                 began
             };
@@ -261,9 +262,9 @@ pub(super) fn configured_probe<'a>(container: &'a Value, field: &str) -> Option<
 
 /// Returns the container's age at the first counted run of a probe. The kubelet probes at whole
 /// periods, and not before the initial delay.
-pub(super) fn first_tick(timing: ProbeTiming) -> Duration {
+pub(super) fn age_at_first_run(timing: ProbeTiming) -> Duration {
     let period_seconds = timing.period.as_secs().max(1);
-    let periods = timing.delay.as_secs().div_ceil(period_seconds).max(1);
+    let periods = timing.initial_delay.as_secs().div_ceil(period_seconds).max(1);
     timing.period * u32::try_from(periods).unwrap_or(1)
 }
 
@@ -286,6 +287,6 @@ mod tests {
         let rhythm = ProbeTiming::from_probe(
             &json!({ "initialDelaySeconds": delay, "periodSeconds": period }),
         );
-        assert_eq!(first_tick(rhythm), Duration::from_secs(first));
+        assert_eq!(age_at_first_run(rhythm), Duration::from_secs(first));
     }
 }

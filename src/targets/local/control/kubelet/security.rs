@@ -11,7 +11,7 @@ pub(super) type ProcessUser = (u32, u32, Vec<u32>);
 /// The user settings of an image.
 pub(super) struct ImageUsers<'a> {
     /// The default UID and GID.
-    pub(super) user: (u32, u32),
+    pub(super) default_ids: (u32, u32),
     /// The default user's name, if the image gives a name instead of a number. The kubelet cannot
     /// verify that such a user is not root.
     pub(super) name: Option<&'a str>,
@@ -21,7 +21,7 @@ pub(super) struct ImageUsers<'a> {
 
 /// Returns the user that a container runs as. The error is the kubelet's reason not to create the
 /// container.
-pub(super) fn user(
+pub(super) fn process_user(
     pod: &Value,
     container: &Value,
     image: &ImageUsers<'_>,
@@ -31,7 +31,7 @@ pub(super) fn user(
         verify_non_root(pod, container, run_as_user, image)?;
     }
 
-    let (image_uid, image_gid) = image.user;
+    let (image_uid, image_gid) = image.default_ids;
     let uid = run_as_user.unwrap_or(image_uid);
     let gid = match (configured_id(pod, container, "runAsGroup"), run_as_user) {
         (Some(run_as_group), _) => run_as_group,
@@ -63,7 +63,7 @@ fn verify_non_root(
     image: &ImageUsers<'_>,
 ) -> Result<(), String> {
     let description = describe_container(pod, container);
-    let (image_uid, _image_gid) = image.user;
+    let (image_uid, _image_gid) = image.default_ids;
     match (run_as_user, image.name) {
         (Some(0), _) => Err(format!("container's runAsUser breaks non-root policy {description}")),
         (None, Some(name)) => Err(format!(
@@ -149,17 +149,22 @@ mod tests {
         #[case] expected: Result<ProcessUser, String>,
     ) {
         let pod = json!({ "metadata": { "name": "p", "namespace": "n", "uid": "1" }, "spec": { "securityContext": of_pod } });
-        let image = ImageUsers { user: (0, 0), name: None, group_of: &|uid| group_of(PASSWD, uid) };
-        assert_eq!(user(&pod, &json!({ "name": "c", "securityContext": own }), &image), expected);
+        let image =
+            ImageUsers { default_ids: (0, 0), name: None, group_of: &|uid| group_of(PASSWD, uid) };
+        assert_eq!(
+            process_user(&pod, &json!({ "name": "c", "securityContext": own }), &image),
+            expected
+        );
     }
 
     #[test]
     fn who_has_a_name_only_may_be_root() {
-        let image = ImageUsers { user: (999, 999), name: Some("redis"), group_of: &|_| None };
+        let image =
+            ImageUsers { default_ids: (999, 999), name: Some("redis"), group_of: &|_| None };
         let container =
             |non_root| json!({ "name": "c", "securityContext": { "runAsNonRoot": non_root } });
-        assert_eq!(user(&json!({}), &container(false), &image), Ok((999, 999, vec![])));
-        let refused = user(&json!({}), &container(true), &image).expect_err("refused");
+        assert_eq!(process_user(&json!({}), &container(false), &image), Ok((999, 999, vec![])));
+        let refused = process_user(&json!({}), &container(true), &image).expect_err("refused");
         assert!(
             refused.starts_with(
                 "container has runAsNonRoot and image has non-numeric user (redis), cannot verify \

@@ -51,7 +51,7 @@ pub(super) fn specification(
     let command = command_line(container, image, &variables)?;
 
     let mut mounts = volumes::mounts(container, volumes, &|name| variables.get(name))?;
-    let (uid, gid, _groups) = user;
+    let (uid, gid, _) = user;
     // The bind mounts of a Compose service get writable copies of their files.
     volumes::bound::mount_copies(store, cluster_name, pod, container, (uid, gid), &mut mounts)
         .map_err(|error| format!("failed to copy a bound path: {error}"))?;
@@ -87,8 +87,8 @@ pub(super) fn specification(
 fn effective_user(pod: &Value, container: &Value, image: &Image) -> Result<ProcessUser, String> {
     let group_of = |uid: u32| primary_group(image, uid);
     let image_users =
-        ImageUsers { user: image.user, name: non_numeric_user(image), group_of: &group_of };
-    let (uid, gid, mut groups) = security::user(pod, container, &image_users)?;
+        ImageUsers { default_ids: image.user, name: non_numeric_user(image), group_of: &group_of };
+    let (uid, gid, mut groups) = security::process_user(pod, container, &image_users)?;
 
     // As in containerd, the user also gets the groups that the image lists for it.
     if let Some(unpacked) = &image.unpacked
@@ -297,7 +297,7 @@ fn resolv_conf(pod: &Value) -> String {
         "Default" => servers.push("127.0.0.1".to_owned()),
         _ => {
             let namespace = text(pod, "/metadata/namespace");
-            servers.push(addresses::DNS.to_string());
+            servers.push(addresses::DNS_SERVER_IP.to_string());
             search.push(format!("{namespace}.svc.cluster.local"));
             search.push("svc.cluster.local".to_owned());
             search.push("cluster.local".to_owned());

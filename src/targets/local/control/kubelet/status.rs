@@ -51,7 +51,7 @@ pub(super) struct ReportedTermination {
 pub(super) struct ReportedContainer {
     pub(super) state: ReportedState,
     /// The previous exit, reported as `lastState`.
-    pub(super) last: Option<ReportedTermination>,
+    pub(super) last_termination: Option<ReportedTermination>,
     pub(super) restarts: u32,
     pub(super) ready: bool,
     pub(super) started: bool,
@@ -63,7 +63,14 @@ impl ReportedContainer {
     /// Returns the status of a container that has never been started.
     pub(super) fn waiting(reason: &str) -> Self {
         let state = ReportedState::Waiting { reason: reason.to_owned(), message: String::new() };
-        Self { state, last: None, restarts: 0, ready: false, started: false, id: String::new() }
+        Self {
+            state,
+            last_termination: None,
+            restarts: 0,
+            ready: false,
+            started: false,
+            id: String::new(),
+        }
     }
 
     /// Returns the status of an init container that is skipped and counts as completed.
@@ -78,7 +85,7 @@ impl ReportedContainer {
         };
         Self {
             state: ReportedState::Terminated(termination),
-            last: None,
+            last_termination: None,
             restarts: 0,
             ready: true,
             started: false,
@@ -102,7 +109,7 @@ impl ReportedContainer {
         self.id = text(stored, "/containerID").to_owned();
 
         let now = clock::now();
-        self.last = Some(ReportedTermination {
+        self.last_termination = Some(ReportedTermination {
             code: UNKNOWN_EXIT_CODE,
             reason: "Unknown".to_owned(),
             started_at: now.clone(),
@@ -115,7 +122,7 @@ impl ReportedContainer {
     /// Changes the state. If the container had terminated, that exit becomes its `lastState`.
     pub(super) fn enter(&mut self, state: ReportedState) {
         if let ReportedState::Terminated(termination) = std::mem::replace(&mut self.state, state) {
-            self.last = Some(termination);
+            self.last_termination = Some(termination);
         }
     }
 
@@ -146,7 +153,7 @@ impl ReportedContainer {
         if !self.id.is_empty() {
             status["containerID"] = self.id.clone().into();
         }
-        if let Some(last) = &self.last {
+        if let Some(last) = &self.last_termination {
             status["lastState"] = json!({ "terminated": last });
         }
         status
@@ -160,13 +167,13 @@ pub(super) struct PodStatusReport {
     pub(super) containers: BTreeMap<String, ReportedContainer>,
     /// The containers whose image cannot run here, in a pod whose other containers do run. They
     /// affect neither the phase nor the readiness of the pod.
-    pub(super) left_out: Vec<String>,
+    pub(super) left_out_containers: Vec<String>,
     /// Whether the init containers are done. Once set, this stays set.
     pub(super) initialized: bool,
     /// The pod's IP address, once it has a sandbox.
     pub(super) address: Option<String>,
     /// Set if the pod as a whole has failed.
-    pub(super) failed: Option<PodFailure>,
+    pub(super) failure: Option<PodFailure>,
 }
 
 /// The `status.reason` and `status.message` of a pod that the kubelet has failed.
@@ -204,7 +211,7 @@ impl PodStatusReport {
         }
 
         pod["status"]["phase"] = phase.into();
-        if let Some(failure) = &self.failed {
+        if let Some(failure) = &self.failure {
             pod["status"]["reason"] = failure.reason.into();
             pod["status"]["message"] = failure.message.clone().into();
         }
@@ -277,7 +284,7 @@ impl PodStatusReport {
         init_specs: &[Value],
         is_initialized: bool,
     ) -> &'static str {
-        if self.failed.is_some() {
+        if self.failure.is_some() {
             return "Failed";
         }
         let restart_policy = text(pod, "/spec/restartPolicy");
@@ -321,7 +328,9 @@ impl PodStatusReport {
                     counts.stopped += 1;
                     counts.succeeded += usize::from(termination.code == 0);
                 }
-                ReportedState::Waiting { .. } if container.last.is_some() => counts.stopped += 1,
+                ReportedState::Waiting { .. } if container.last_termination.is_some() => {
+                    counts.stopped += 1
+                }
                 ReportedState::Waiting { .. } => counts.waiting += 1,
             }
         }
@@ -349,7 +358,7 @@ impl PodStatusReport {
     }
 
     fn is_left_out(&self, spec: &Value) -> bool {
-        self.left_out.iter().any(|name| name == text(spec, "/name"))
+        self.left_out_containers.iter().any(|name| name == text(spec, "/name"))
     }
 }
 
@@ -390,7 +399,7 @@ mod tests {
     use rstest::rstest;
 
     fn container(state: ReportedState, last: Option<ReportedTermination>) -> ReportedContainer {
-        ReportedContainer { state, last, ..ReportedContainer::waiting("") }
+        ReportedContainer { state, last_termination: last, ..ReportedContainer::waiting("") }
     }
 
     fn ended(code: i32) -> ReportedTermination {
@@ -440,7 +449,7 @@ mod tests {
         ]);
         PodStatusReport {
             containers,
-            left_out: vec!["exporter".to_owned()],
+            left_out_containers: vec!["exporter".to_owned()],
             initialized: true,
             ..PodStatusReport::default()
         }

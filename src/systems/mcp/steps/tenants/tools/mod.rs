@@ -105,7 +105,7 @@ pub(super) struct DiscoveryError {
 }
 
 /// Chooses the tool and guesses its arguments. The config file overrides both.
-pub(super) fn discover(
+pub(super) fn discover_invocation(
     tools: &[Tool],
     kind: ServerKind,
     purpose: ToolPurpose,
@@ -125,7 +125,7 @@ pub(super) fn discover(
 
     let problem = if !unguessed_names.is_empty() {
         format!("needs a value for {} in {}", unguessed_names.join(" and "), tool.name)
-    } else if !names_tenant(&invocation.arguments) {
+    } else if !has_tenant_placeholder(&invocation.arguments) {
         format!("does not reveal which argument of {} takes \"{{tenant}}\"", tool.name)
     } else {
         return Ok(invocation);
@@ -198,7 +198,7 @@ fn can_test_a_tenant(tool: &Tool, kind: ServerKind) -> bool {
         ToolInputSchema { root: &tool.input_schema, kind, purpose: ToolPurpose::Call }.arguments();
     let is_complete = !arguments.values().any(is_incomplete);
     let is_harmless = !has_any_word(&tool.name, &MUTATING_WORDS);
-    names_tenant(&arguments) && is_complete && is_harmless
+    has_tenant_placeholder(&arguments) && is_complete && is_harmless
 }
 
 fn has_any_word(name: &str, wanted: &[&str]) -> bool {
@@ -219,7 +219,7 @@ fn is_incomplete(value: &Value) -> bool {
 }
 
 /// Whether any argument contains the placeholder for the tenant's id.
-fn names_tenant(arguments: &Map<String, Value>) -> bool {
+fn has_tenant_placeholder(arguments: &Map<String, Value>) -> bool {
     arguments.values().any(|value| value.to_string().contains("{tenant}"))
 }
 
@@ -307,7 +307,7 @@ impl<'a> ToolInputSchema<'a> {
             return Some(json!("{tenant}"));
         }
         if self.kind == ServerKind::PdfGenerator {
-            return guess_for_documents(argument, &name_words, self.purpose).map(Value::from);
+            return guess_for_pdf_generator(argument, &name_words, self.purpose).map(Value::from);
         }
         if argument.is_required && matches!(name_words[..], ["schema"] | ["schema", "name"]) {
             return Some(json!("public"));
@@ -374,7 +374,7 @@ fn is_tenant_id(argument: &ToolArgument<'_>, name_words: &[&str]) -> bool {
 
 /// Guesses an argument of the PDF generator. Only a required argument that accepts any string gets
 /// a value.
-fn guess_for_documents(
+fn guess_for_pdf_generator(
     argument: &ToolArgument<'_>,
     name_words: &[&str],
     purpose: ToolPurpose,

@@ -14,7 +14,7 @@ fn tool(name: &str, arguments: &[&str]) -> Tool {
 }
 
 fn registration(kind: ServerKind, input_schema: Value) -> Result<ToolInvocation, DiscoveryError> {
-    discover(
+    discover_invocation(
         &[Tool { name: "register_tenant".into(), input_schema }],
         kind,
         ToolPurpose::Register,
@@ -36,7 +36,7 @@ fn a_tool_is_chosen_only_if_there_is_no_doubt(
     #[case] expected: Option<&str>,
 ) {
     let tools: Vec<Tool> = names.iter().map(|name| tool(name, &["tenant_id"])).collect();
-    let found = discover(&tools, Postgres, purpose, &ToolConfig::default());
+    let found = discover_invocation(&tools, Postgres, purpose, &ToolConfig::default());
     assert_eq!(found.ok().map(|invocation| invocation.tool).as_deref(), expected);
 }
 
@@ -77,7 +77,7 @@ fn nested_models_are_filled_in_and_tls_is_turned_off() {
 #[test]
 fn an_unknown_argument_comes_from_the_config_file() {
     let tools = [tool("register_tenant", &["tenant_id", "plan"])];
-    let open = discover(&tools, Postgres, ToolPurpose::Register, &ToolConfig::default())
+    let open = discover_invocation(&tools, Postgres, ToolPurpose::Register, &ToolConfig::default())
         .expect_err("the plan is unknown");
     assert_eq!(open.problem, "needs a value for plan in register_tenant");
     assert_eq!(
@@ -92,7 +92,8 @@ fn an_unknown_argument_comes_from_the_config_file() {
     );
     let config =
         ToolConfig { tool: None, arguments: Map::from_iter([("plan".into(), json!("gold"))]) };
-    let found = discover(&tools, Postgres, ToolPurpose::Register, &config).expect("configured");
+    let found =
+        discover_invocation(&tools, Postgres, ToolPurpose::Register, &config).expect("configured");
     assert_eq!(Value::Object(found.arguments), json!({ "tenant_id": "{tenant}", "plan": "gold" }));
 }
 

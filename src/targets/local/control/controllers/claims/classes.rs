@@ -17,8 +17,9 @@ use std::sync::Arc;
 /// The provisioner of a class whose volumes must all be created by hand.
 pub(in super::super) const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
-const IS_DEFAULT: &str = "/metadata/annotations/storageclass.kubernetes.io~1is-default-class";
-const IS_DEFAULT_BETA: &str =
+const DEFAULT_ANNOTATION: &str =
+    "/metadata/annotations/storageclass.kubernetes.io~1is-default-class";
+const BETA_DEFAULT_ANNOTATION: &str =
     "/metadata/annotations/storageclass.beta.kubernetes.io~1is-default-class";
 
 /// Returns the class that a claim names, or `None` if the name is missing, empty or unknown.
@@ -31,7 +32,10 @@ pub(super) fn default_class(store: &ClusterStore) -> Option<Arc<Value>> {
     store
         .list("StorageClass", None)
         .into_iter()
-        .filter(|class| text(class, IS_DEFAULT) == "true" || text(class, IS_DEFAULT_BETA) == "true")
+        .filter(|class| {
+            text(class, DEFAULT_ANNOTATION) == "true"
+                || text(class, BETA_DEFAULT_ANNOTATION) == "true"
+        })
         .max_by_key(|class| text(class, "/metadata/creationTimestamp").to_owned())
 }
 

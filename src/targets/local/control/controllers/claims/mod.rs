@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// The claim's annotation that names the node of its first consumer.
 pub(super) const SELECTED_NODE: &str = "/metadata/annotations/volume.kubernetes.io~1selected-node";
 
-const SOURCE: &str = "persistentvolume-controller";
+const EVENT_SOURCE: &str = "persistentvolume-controller";
 
 /// Validates and stores a new claim, with its defaults. A claim that names no class gets the
 /// default class.
@@ -281,5 +281,5 @@ fn record_event(
     reason: &str,
     message: &str,
 ) {
-    events::record_event_once(context.store, claim, level, reason, message, SOURCE);
+    events::record_event_once(context.store, claim, level, reason, message, EVENT_SOURCE);
 }

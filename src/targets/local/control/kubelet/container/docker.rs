@@ -16,7 +16,7 @@ use crate::{
     base::wait::{Look, TimedOut, Until},
     manifest::{
         ObjectKey,
-        compose::{CONTAINER_LAYER, SERVICE},
+        compose::{CONTAINER_LAYER, SERVICE_LABEL},
     },
     targets::status::ContainerStatus,
 };
@@ -46,12 +46,14 @@ impl PodWorker {
 
     /// Whether Docker would leave the container stopped after this exit.
     pub(super) fn docker_leaves_stopped(&self, exit_code: i32) -> bool {
-        self.life.as_ref().is_some_and(|lifecycle| !lifecycle.restart.restarts_after(exit_code))
+        self.compose_lifecycle
+            .as_ref()
+            .is_some_and(|lifecycle| !lifecycle.restart.restarts_after(exit_code))
     }
 
     /// Waits until each deployed service in `depends_on` has started, or cannot start.
     pub(super) async fn await_dependencies(&self) {
-        let Some(lifecycle) = &self.life else { return };
+        let Some(lifecycle) = &self.compose_lifecycle else { return };
         self.await_removals().await;
 
         let poll = || async {
@@ -83,7 +85,7 @@ impl PodWorker {
 
     /// Returns another pod that is being removed and still exists.
     fn pod_being_removed(&self) -> Option<ObjectKey> {
-        let removed = self.cluster.removals.pods();
+        let removed = self.cluster.removed_pods.pods();
         removed.into_iter().find(|pod| *pod != self.key && self.cluster.store.get(pod).is_some())
     }
 
@@ -122,8 +124,8 @@ impl PodWorker {
 
     /// Lets a container keep its files across restarts, except for those on a tmpfs.
     pub(super) fn keep_files(&self, spec: &mut ContainerSpec, restarts: u32) -> io::Result<()> {
-        let Some(lifecycle) = &self.life else { return Ok(()) };
-        spec.root.kept = Some(storage::directory(&self.own_files_directory(), 0o755)?);
+        let Some(lifecycle) = &self.compose_lifecycle else { return Ok(()) };
+        spec.root.kept = Some(storage::directory(&self.container_files_directory(), 0o755)?);
 
         // Each start gets a new, empty directory for each tmpfs.
         for (index, mount_path) in lifecycle.tmpfs.iter().map(Path::new).enumerate() {
@@ -146,8 +148,8 @@ impl PodWorker {
 
     /// Removes the files that a recreated container would not have. Its volumes stay, including
     /// the anonymous ones.
-    pub(super) async fn remove_own_files(&self) -> io::Result<()> {
-        let own_files = self.own_files_directory();
+    pub(super) async fn remove_container_files(&self) -> io::Result<()> {
+        let own_files = self.container_files_directory();
         // This volume holds files that Docker would keep in the container itself.
         let layer = self
             .volumes
@@ -164,13 +166,13 @@ impl PodWorker {
 
     /// Returns the storage name of the directory for files written outside of volumes. It cannot
     /// collide with a volume, because no volume's name starts with a dot.
-    fn own_files_directory(&self) -> String {
+    fn container_files_directory(&self) -> String {
         format!("{}/.files", self.directory())
     }
 }
 
 fn belongs_to_service(object: &Value, service: &str) -> bool {
-    labels(object).get(SERVICE).is_some_and(|name| name == service)
+    labels(object).get(SERVICE_LABEL).is_some_and(|name| name == service)
 }
 
 /// Makes a new, empty folder writable only by root, like a folder that Docker creates. The local

@@ -77,7 +77,7 @@ impl PodWorker {
         // A container that ran before its node lost power starts with one more restart.
         let mut restarts = self.read_status(name, |status| status.restarts).unwrap_or(0);
         let ran_before_power_loss =
-            self.read_status(name, |status| status.last.is_some()).unwrap_or(false);
+            self.read_status(name, |status| status.last_termination.is_some()).unwrap_or(false);
         if ran_before_power_loss {
             restarts += 1;
         }
@@ -224,7 +224,7 @@ impl PodWorker {
         let is_recreated = self.order_for(name) == Some(Order::Recreate);
         // The order is completed, so remove it.
         self.cluster.orders.send_if_modified(|orders| orders.remove(&container).is_some());
-        if is_recreated && let Err(error) = self.remove_own_files().await {
+        if is_recreated && let Err(error) = self.remove_container_files().await {
             self.cluster
                 .failed_order
                 .get_or_init(|| format!("the files of {} were not removed: {error}", self.key));
@@ -284,7 +284,7 @@ impl PodWorker {
     }
 
     fn report_crash_loop(&self, name: &str, wait: Duration) {
-        let pod_name = self.long_name();
+        let pod_name = self.name_in_messages();
         let seconds = wait.as_secs();
         let wait_text = if seconds >= 60 {
             format!("{}m{}s", seconds / 60, seconds % 60)
@@ -453,7 +453,7 @@ impl PodWorker {
         role: RoleInPod,
         restarts: u32,
     ) -> io::Result<()> {
-        super::alpine::adapt(process_spec, &self.cluster.store, pod, spec)
+        super::alpine::adapt_to_busybox(process_spec, &self.cluster.store, pod, spec)
             .map_err(|error| io::Error::other(format!("copying BusyBox: {error}")))?;
 
         if role == RoleInPod::Main

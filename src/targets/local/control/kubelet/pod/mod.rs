@@ -105,7 +105,7 @@ pub(super) struct PodWorker {
     /// The pod as it was when it was bound to its node, for names and events.
     pub(super) pod: Value,
     /// The lifecycle settings of a Compose service. `None` for an ordinary pod.
-    pub(super) life: Option<ContainerLifecycle>,
+    pub(super) compose_lifecycle: Option<ContainerLifecycle>,
     /// The image of each container, or the reason why it cannot run here, by container name.
     pub(super) images: BTreeMap<String, Result<Image, Unsupported>>,
     /// The pod's current status, which the worker writes to the store after each change.
@@ -123,7 +123,7 @@ impl PodWorker {
             .collect();
         let report = PodStatusReport {
             containers: initial_statuses(pod),
-            left_out: left_out_containers(pod, &images),
+            left_out_containers: left_out_containers(pod, &images),
             ..PodStatusReport::default()
         };
 
@@ -132,7 +132,7 @@ impl PodWorker {
             uid: pod["metadata"]["uid"].clone(),
             report: Mutex::new(report),
             pod: pod.clone(),
-            life: compose_lifecycle::read_from_pod(pod),
+            compose_lifecycle: compose_lifecycle::read_from_pod(pod),
             sandbox: OnceLock::new(),
             volumes: OnceLock::new(),
             cluster,
@@ -196,7 +196,7 @@ impl PodWorker {
 
     /// Marks the pod as failed and stops its containers. An earlier failure or deadline is kept.
     fn fail(&self, stop: &StopSender, reason: &'static str, message: String, grace: Duration) {
-        self.report().failed.get_or_insert(PodFailure { reason, message });
+        self.report().failure.get_or_insert(PodFailure { reason, message });
         stop.send_modify(|deadline| {
             deadline.get_or_insert(Instant::now() + grace);
         });
@@ -204,7 +204,7 @@ impl PodWorker {
 
     /// Prepares the pod, runs its init and main containers, and then stops its sidecars.
     async fn run_stages(&self, mut stop: StopReceiver) {
-        self.publish();
+        self.publish_status();
         self.let_predecessor_save().await;
         if !self.mount_volumes(&mut stop).await || !self.make_sandbox(&mut stop).await {
             return;
@@ -227,7 +227,7 @@ impl PodWorker {
         let deadline = (*stop.borrow()).unwrap_or_else(|| Instant::now() + self.grace_period());
         sidecar_stop_sender.send_replace(Some(deadline));
         while sidecars.next().await.is_some() {}
-        self.publish();
+        self.publish_status();
     }
 
     /// Runs the init containers in order, and adds the sidecars among them to `sidecars`. Returns
@@ -240,7 +240,7 @@ impl PodWorker {
     ) -> bool {
         for spec in list(&self.pod, "/spec/initContainers") {
             let name = text(spec, "/name");
-            if kernel_tuning::is_left_out(&self.pod["spec"], spec) {
+            if kernel_tuning::is_skipped(&self.pod["spec"], spec) {
                 // An init container that only tunes the kernel is skipped.
                 self.report()
                     .containers
@@ -279,7 +279,7 @@ impl PodWorker {
         tokio::pin!(timeout);
         loop {
             changes.mark_unchanged();
-            if !volumes::is_shared_with_an_ending_pod(&self.cluster.store, &self.pod) {
+            if !volumes::shares_claim_with_terminating_pod(&self.cluster.store, &self.pod) {
                 return;
             }
             tokio::select! {
@@ -324,7 +324,7 @@ impl PodWorker {
         let group = self.volume_group();
         let resizable = self.cluster.resizable_volumes.load(Ordering::Relaxed);
         self.runtime
-            .run_blocking(move || volumes::make(&plans, &directory, group, resizable))
+            .run_blocking(move || volumes::create_volumes(&plans, &directory, group, resizable))
             .await
             .map_err(|error| format!("MountVolume.SetUp failed: {error}"))
     }
@@ -368,7 +368,7 @@ impl PodWorker {
 
             self.report().address = Some(sandbox.address().to_string());
             self.sandbox.get_or_init(|| sandbox);
-            self.publish();
+            self.publish_status();
         }
         self.cluster.enforce_policies().await
     }
@@ -376,10 +376,10 @@ impl PodWorker {
     /// Returns the address that a Compose container must get: its fixed address, or the one that it
     /// had before a reboot or before `docker compose down`. `None` means that any address will do.
     fn requested_address(&self) -> Option<Ipv4Addr> {
-        let fixed_address = self.life.as_ref()?.wiring.address;
+        let fixed_address = self.compose_lifecycle.as_ref()?.wiring.address;
         fixed_address
             .or_else(|| text(&self.pod, "/status/podIP").parse().ok())
-            .or_else(|| self.cluster.removals.take_address(&self.pod))
+            .or_else(|| self.cluster.removed_pods.take_address(&self.pod))
     }
 
     /// Removes the emptyDir volumes with `medium: Memory`, which do not survive a power loss.
@@ -390,7 +390,7 @@ impl PodWorker {
     /// Publishes the final status and waits until the pod is deleted. Then removes its object and
     /// its own volumes.
     async fn clean_up_when_deleted(&self) {
-        self.publish();
+        self.publish_status();
 
         let mut changes = self.cluster.store.state_changes();
         loop {
@@ -438,7 +438,7 @@ impl PodWorker {
         if let Some(status) = self.report().containers.get_mut(name) {
             update(status);
         }
-        self.publish();
+        self.publish_status();
     }
 
     /// Reads from a container's status. Returns `None` if the pod has no such container.
@@ -455,10 +455,10 @@ impl PodWorker {
     }
 
     /// Writes the pod's status to the store, unless the node has stopped reporting.
-    fn publish(&self) {
+    fn publish_status(&self) {
         let report = self.report().clone();
         if self.cluster.nodes.powered_off_for(self.runtime.node()).is_none() {
-            self.cluster.store.update_uid(&self.key, &self.uid, |pod| report.write(pod));
+            self.cluster.store.update_if_same_uid(&self.key, &self.uid, |pod| report.write(pod));
         }
     }
 
@@ -478,7 +478,7 @@ impl PodWorker {
     }
 
     /// Returns the name that the kubelet uses for the pod in messages: `redis-0_shop(uid)`.
-    pub(super) fn long_name(&self) -> String {
+    pub(super) fn name_in_messages(&self) -> String {
         let uid = self.uid.as_str().unwrap_or_default();
         format!("{}_{}({uid})", self.key.name, self.key.namespace)
     }

@@ -29,7 +29,7 @@ pub(in crate::targets::local::control) struct ContainerInstance {
     /// The log file of this run.
     pub(in crate::targets::local::control) log: PathBuf,
     /// The log file of the previous run.
-    pub(in crate::targets::local::control) previous: Option<PathBuf>,
+    pub(in crate::targets::local::control) previous_log: Option<PathBuf>,
     /// Whether a fault has sent SIGKILL to this run, so that its exit is no crash.
     pub(in crate::targets::local::control) was_killed: bool,
 }
@@ -39,7 +39,7 @@ pub(in crate::targets::local::control) struct ContainerInstance {
 pub(in crate::targets::local::control) struct PodRuntime {
     node: String,
     /// Cancelled when the node loses power.
-    power: CancellationToken,
+    power_lost: CancellationToken,
     /// Cancelled once nothing of the pod runs any more.
     finished: CancellationToken,
     /// Work that must complete even if its caller is cancelled. The cleanup waits for it.
@@ -72,7 +72,7 @@ impl PodRuntime {
 
         Self {
             node: node.to_owned(),
-            power: CancellationToken::new(),
+            power_lost: CancellationToken::new(),
             finished: CancellationToken::new(),
             tasks: TaskTracker::new(),
             parts: Mutex::new(PodParts { sandbox: None, containers }),
@@ -124,14 +124,14 @@ impl PodRuntime {
 
         // The node may have lost power while the process was starting.
         if let Some(running) = &running
-            && self.power.is_cancelled()
+            && self.power_lost.is_cancelled()
             && let Err(error) = running.signal(Signal::SIGKILL)
         {
             tracing::warn!(%error, container = name, "not killed");
         }
 
         let instance =
-            ContainerInstance { running, restarts, log, previous: previous_log, was_killed: false };
+            ContainerInstance { running, restarts, log, previous_log, was_killed: false };
         parts.containers.insert(name, instance);
     }
 
@@ -176,7 +176,7 @@ impl PodRuntime {
 
     /// Resolves when the node loses power.
     pub(super) async fn until_power_loss(&self) {
-        self.power.cancelled().await;
+        self.power_lost.cancelled().await;
     }
 
     /// Takes the pod off the network, so that its peers do not see its connections close.
@@ -191,7 +191,7 @@ impl PodRuntime {
 
     /// Cuts the power and sends SIGKILL to every container, without waiting.
     pub(in super::super) fn kill(&self) {
-        self.power.cancel();
+        self.power_lost.cancel();
         for instance in self.parts().containers.values() {
             if let Some(running) = &instance.running
                 && let Err(error) = running.signal(Signal::SIGKILL)

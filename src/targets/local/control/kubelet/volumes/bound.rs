@@ -9,7 +9,7 @@ use super::super::super::{
     json::{key_of, list, text},
     store::ClusterStore,
 };
-use crate::manifest::compose::BOUND_PATH;
+use crate::manifest::compose::BOUND_PATH_ANNOTATION;
 use serde_json::{Map, Value};
 use std::{
     fs::{self, Permissions},
@@ -21,7 +21,7 @@ use std::{
 };
 
 /// Held while a copy is filled, so that no container starts on an incomplete copy.
-static FILLING: Mutex<()> = Mutex::new(());
+static FILL_LOCK: Mutex<()> = Mutex::new(());
 
 /// Redirects the bind mounts of a main container from their ConfigMaps to the copies. `owner` is
 /// the UID and GID of the container's process.
@@ -62,7 +62,8 @@ fn redirect_to_copy(
     };
     let key = key_of("ConfigMap", namespace, text(volume, "/configMap/name"));
     let Some(config_map) = store.get(&key) else { return Ok(()) };
-    let Some(host_path) = config_map["metadata"]["annotations"][BOUND_PATH].as_str() else {
+    let Some(host_path) = config_map["metadata"]["annotations"][BOUND_PATH_ANNOTATION].as_str()
+    else {
         return Ok(());
     };
     let Some(files) = config_map["data"].as_object() else { return Ok(()) };
@@ -103,7 +104,7 @@ fn ensure_copy(
     files: &Map<String, Value>,
     mode: u32,
 ) -> io::Result<PathBuf> {
-    let _filling = FILLING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _filling = FILL_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     let folder =
         storage::directory(&format!("{cluster_name}/bound"), 0o755)?.join(format!("{id:x}"));
     if folder.exists() {

@@ -92,10 +92,10 @@ fn downward_api_files(
     let mut files = Vec::new();
     for item in list(source, "/items") {
         let value = if has(item, "/fieldRef") {
-            fields::field(pod, text(item, "/fieldRef/fieldPath"))?
+            fields::field_value(pod, text(item, "/fieldRef/fieldPath"))?
         } else {
             // A volume has no container of its own, so the reference must name one.
-            fields::resource(pod, &Value::Null, &item["resourceFieldRef"])?
+            fields::resource_value(pod, &Value::Null, &item["resourceFieldRef"])?
         };
         files.push(item_file(item, value.into_bytes(), default_mode));
     }

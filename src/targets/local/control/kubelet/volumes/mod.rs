@@ -1,10 +1,10 @@
 //! A pod's volumes as directories of this machine: made, filled, owned as the pod's security
 //! context asks.
 //!
-//! [`plan_volumes`] plans the volumes from the objects in the store, [`make`] creates them on disk,
-//! and [`mounts`] maps them into a container. The store holds the objects of the simulated cluster.
-//! The module `storage` keeps the directories of all volumes, and finds each by a relative name.
-//! `DISK` is the driver of volumes that behave like cloud disks.
+//! [`plan_volumes`] plans the volumes from the objects in the store, [`create_volumes`] creates
+//! them on disk, and [`mounts`] maps them into a container. The store holds the objects of the
+//! simulated cluster. The module `storage` keeps the directories of all volumes, and finds each by
+//! a relative name. `DISK` is the driver of volumes that behave like cloud disks.
 
 pub(super) mod bound;
 mod content;
@@ -44,8 +44,8 @@ pub(super) struct PreparedVolume {
     pub(super) read_only: bool,
 }
 
-/// The kind of directory that a volume needs. It is derived from the store alone, and [`make`]
-/// creates it.
+/// The kind of directory that a volume needs. It is derived from the store alone, and
+/// [`create_volumes`] creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum VolumePlan {
     /// Read-only files from the API, which are replaced as a whole.
@@ -195,7 +195,7 @@ fn claim_names(pod: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Whether a terminating pod on the same node still uses one of this pod's claims.
-pub(super) fn is_shared_with_an_ending_pod(store: &ClusterStore, pod: &Value) -> bool {
+pub(super) fn shares_claim_with_terminating_pod(store: &ClusterStore, pod: &Value) -> bool {
     let claims: Vec<&str> = claim_names(pod).filter(|name| !name.is_empty()).collect();
     if claims.is_empty() {
         return false;
@@ -265,7 +265,7 @@ fn node_directory(cluster_name: &str, node: &str, path: &str) -> String {
 /// Creates the planned volumes. Blocks on the disk.
 ///
 /// If `resizable` is set, writable volumes are created in memory, where they can be resized.
-pub(super) fn make(
+pub(super) fn create_volumes(
     plans: &BTreeMap<String, VolumePlan>,
     pod_directory: &str,
     fs_group: Option<u32>,

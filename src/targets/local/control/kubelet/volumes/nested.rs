@@ -15,7 +15,7 @@ use std::{
 /// The kubelet creates folders in volumes such as ConfigMaps. Docker also creates files, and does
 /// so in any bind-mounted folder.
 pub(in super::super) fn make_mount_points(pod: &Value, mounts: &[Mount]) -> io::Result<()> {
-    let is_compose_service = pod["metadata"]["labels"][compose::SERVICE].is_string();
+    let is_compose_service = pod["metadata"]["labels"][compose::SERVICE_LABEL].is_string();
     for (index, inner) in mounts.iter().enumerate() {
         let earlier_mounts = &mounts[..index];
         let enclosing =
