@@ -78,10 +78,14 @@ fn findings(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Vec<Finding
     diagnosis(fields, changes, kinds).findings
 }
 
+fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> ObservationDiagnosis {
+    diagnosis_of(&MANIFESTS.replace("FIELDS", fields), changes, kinds)
+}
+
 /// Diagnoses a rollout that replaces pod `a` by `b`. `changes` maps pointers into the observation
 /// to values. The last symptom is an error.
-fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> ObservationDiagnosis {
-    let set = ManifestSet::parse(&MANIFESTS.replace("FIELDS", fields), "r.yaml").unwrap();
+fn diagnosis_of(manifests: &str, changes: &Value, kinds: &[SymptomKind]) -> ObservationDiagnosis {
+    let set = ManifestSet::parse(manifests, "r.yaml").unwrap();
     let roles = Roles::of(&set);
     let workload = roles.redis[0].server.id.workload.to_string();
     let settled = |pod: &str| {
@@ -273,6 +277,52 @@ fn a_rule_needs_all_of_its_evidence(
         less.as_object_mut().unwrap().remove(key);
         assert_eq!(ids(&findings(PASSWORD, &less, &kinds)), ["cause-unknown"], "without {key}");
     }
+}
+
+const FLUSH: &str = "for node in a b c; do redis-cli -h $node flushall; done";
+const RESET: &str = "redis-cli -h a cluster reset hard";
+
+#[rstest]
+#[case::a_flush(FLUSH, LOST, json!({}), "set-up-resets-cluster")]
+#[case::a_reset(RESET, problem(Kind::ClusterSplit), json!({}), "set-up-resets-cluster")]
+#[case::a_reset_gives_a_new_id(RESET, problem(Kind::ClusterSplit),
+    json!({"REDIS/state/redis/cluster": [{"id": "new", "flags": "myself"}]}), "set-up-resets-cluster")]
+#[case::a_flush_splits_nothing(FLUSH, problem(Kind::ClusterSplit), json!({}), "cause-unknown")]
+#[case::it_did_not_run_again(FLUSH, LOST, json!({"/rerun_setups": []}), "cause-unknown")]
+#[case::another_one_ran_again(FLUSH, LOST, json!({"/rerun_setups": ["Job default/other"]}), "cause-unknown")]
+#[case::only_words("echo redis-cli flushall # redis-cli cluster reset", LOST, json!({}), "cause-unknown")]
+#[case::nothing_was_saved(FLUSH, LOST, json!({"/shards/0/persistence/snapshots": false}), "persistence-off")]
+fn a_set_up_is_blamed_if_it_ran_again_and_wipes_the_nodes(
+    #[case] script: &str,
+    #[case] kind: SymptomKind,
+    #[case] changes: Value,
+    #[case] id: &str,
+) {
+    let container = json!({"name": "join", "image": "redis", "command": ["sh", "-c", script]});
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "join"},
+        "spec": {"template": {"spec": {"restartPolicy": "Never", "containers": [container]}}}});
+    let manifests = format!("{}---\n{job}\n", MANIFESTS.replace("FIELDS", PASSWORD));
+    let mut all = json!({"/topology": "cluster", "/rerun_setups": ["Job default/join"]});
+    all.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+
+    let found = diagnosis_of(&manifests, &all, &[kind]).findings;
+    assert_eq!(found[0].id, id, "{found:?}");
+    assert_eq!(found[0].subject == "Job default/join", id == "set-up-resets-cluster");
+}
+
+#[rstest]
+#[case::after_its_restart("b", "cause-unknown")]
+#[case::only_before_its_restart("a", "cluster-node-loses-identity")]
+fn a_node_that_restarted_with_its_old_id_has_kept_its_file(#[case] run_id: &str, #[case] id: &str) {
+    let old_node = json!([{"id": "old", "flags": "myself"}]);
+    let seen = json!({"pod": run_id, "run_id": run_id, "state": {"redis": {"cluster": old_node}}});
+    let changes = json!({
+        "/topology": "cluster",
+        "/before/view/members/0/state/redis/cluster": old_node,
+        "/views": [{"at_ms": 1, "members": [seen]}],
+        "REDIS/state/redis/cluster": [{"id": "new", "flags": "myself"}],
+    });
+    assert_eq!(ids(&findings(PASSWORD, &changes, &[problem(Kind::ClusterSplit)])), [id]);
 }
 
 #[rstest]

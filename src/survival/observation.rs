@@ -79,6 +79,10 @@ pub(crate) struct EventObservation {
     pub(crate) failed_job_exit: Option<i32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) early_starts: Vec<EarlyStart>,
+    /// The workloads that form the Redis Cluster, and that `docker compose up` started again on
+    /// nodes that had come back with their slots: `Deployment default/join`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) rerun_setups: Vec<String>,
     /// The workloads that are not tested separately, and are not part of the tested Redis Cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) outside_cluster: Vec<String>,

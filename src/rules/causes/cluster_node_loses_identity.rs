@@ -5,7 +5,7 @@
 
 use crate::{
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::view::HealthView,
+    survival::view::{HealthView, Member, RedisStatus},
 };
 
 pub(super) const RULE: CauseRule = CauseRule {
@@ -30,11 +30,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !context.is_cluster_broken() {
         return None;
     }
-    let view_before = &context.observation.before.view;
     let view = context.view();
-    let (new_node, _) = view
-        .redis()
-        .find(|(_, redis)| redis.myself().is_some_and(|node| !knows_node(view_before, &node.id)))?;
+    let (new_node, _) =
+        view.redis().find(|(member, redis)| started_with_new_id(context, member, redis))?;
 
     let server = context.facts.server_of(new_node);
     let why = format!(
@@ -45,6 +43,20 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         .at(ManifestFacts::place_of_setting(server, "cluster-config-file"))
         .quote(context.cluster_down_error());
     Some(explanation.with_member_states(view).fix_endangers_data())
+}
+
+/// Whether the node has a new id, and its process was never seen with an old one. A process that
+/// changes its id has read `nodes.conf`, and was reset later.
+fn started_with_new_id(context: &SymptomContext<'_>, member: &Member, redis: &RedisStatus) -> bool {
+    let view_before = &context.observation.before.view;
+    let has_new_id = redis.myself().is_some_and(|node| !knows_node(view_before, &node.id));
+    let had_old_id = context
+        .later_views()
+        .flat_map(HealthView::redis)
+        .filter(|(seen, _)| seen.run_id.is_some() && seen.run_id == member.run_id)
+        .filter_map(|(_, status)| status.myself())
+        .any(|node| knows_node(view_before, &node.id));
+    has_new_id && !had_old_id
 }
 
 /// Whether any Redis in the view lists this node id in `CLUSTER NODES`.

@@ -103,6 +103,7 @@ mod sentinels_share_id;
 mod server_daemonizes;
 mod service_selects_replicas;
 mod service_variable_as_port;
+mod set_up_resets_cluster;
 mod setting_without_effect;
 mod sigterm_not_delivered;
 pub(super) mod snapshot_only;
@@ -150,6 +151,7 @@ pub(super) const RULES: &[CauseRule] = &[
     cluster_command_cut::RULE,
     cluster_not_formed::RULE,
     start_order::RULE,
+    set_up_resets_cluster::RULE,
     image_not_available::RULE,
     update_refused::RULE,
     image_change_not_tested::RULE,

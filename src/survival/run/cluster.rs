@@ -144,6 +144,8 @@ impl SurvivalRun {
         // If the cluster is formed already, a set-up may still reset it. The nodes do not show
         // that, so wait for the set-ups themselves.
         if has_slots(&nodes) {
+            self.observation.borrow_mut().rerun_setups =
+                setups.iter().map(|setup| setup.key().to_string()).collect();
             self.await_first_attempts(&setups).await?;
         }
 

@@ -242,10 +242,13 @@ fn a_set_up_that_keeps_running_after_up_qualifies_the_pass() {
 #[ignore = "slow: runs a Redis Cluster"]
 fn a_set_up_that_resets_the_nodes_loses_the_data_at_up(#[case] ending: &str) {
     let reset = "for node in a b c; do redis-cli -h $$node flushall; redis-cli -h $$node cluster reset hard; done";
-    let script = format!("sleep 3; {reset}; {CREATE}{ending}");
+    let wait = "for node in a b c; do until redis-cli -h $$node ping; do sleep 1; done; done";
+    let script = format!("{wait}; sleep 3; {reset}; {CREATE}{ending}");
     let answer =
         cluster(Some(&script)).run("verify . --event all-pods-deleted --require all-pods-deleted");
-    answer.is(1, &["LOSES all 900 writes"]);
+    // The run keeps writing, so a node may refuse the reset or the new cluster. The row varies.
+    answer.is(1, &["set-up-resets-cluster"]);
+    assert!(!answer.output.contains("cluster-node-loses-identity"), "{}", answer.output);
 }
 
 #[test]

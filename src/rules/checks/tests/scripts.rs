@@ -16,7 +16,7 @@ const BAIT: &str = "bootstrap trap exec redis-server; rm -rf /data/* dump.rdb; c
                     replica-announce-ip sentinel announce-ip name sentinel monitor other \
                     get-master-addr-by-name hostname docker-entrypoint.sh --include a.conf \
                     REDIS_PASSWORD REDIS_PORT= password a@b MISCONF LOADING PONG AUTH redis-cli \
-                    -e ping save";
+                    -e ping save flushall flushdb cluster reset";
 
 /// The findings, and what the line of `check` says about the data.
 fn verdict(set: &ManifestSet) -> (Vec<String>, Vec<[KeptWrites; 3]>) {
