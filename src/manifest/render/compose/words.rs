@@ -3,9 +3,9 @@
 //! Compose files are checked and run as Kubernetes objects, so the messages about them are first
 //! written in the terms of Kubernetes.
 
-/// Pairs of a Kubernetes text and its Compose text. They are replaced wherever they occur, in this
-/// order.
-const SUBSTRINGS: [(&str, &str); 17] = [
+/// Pairs of a Kubernetes text and its Compose text. They are replaced in this order, but not where
+/// they begin or end inside a longer word or name.
+const PHRASES: [(&str, &str); 19] = [
     ("Deployment default/", "service "),
     ("Service default/", "service "),
     ("PersistentVolumeClaim default/", "volume "),
@@ -16,7 +16,9 @@ const SUBSTRINGS: [(&str, &str); 17] = [
     ("node rebooted", "host rebooted"),
     ("its node", "its host"),
     ("readiness probe", "healthcheck"),
+    ("readiness probes", "healthchecks"),
     ("persistent volume", "named volume"),
+    ("persistent volumes", "named volumes"),
     ("on a temporary volume", "on no named volume"),
     ("through Service ", "through service "),
     ("behind Service ", "behind service "),
@@ -41,10 +43,39 @@ const WORDS: [(&str, &str); 8] = [
 /// term stay as they are.
 pub(crate) fn in_compose_words(text: &str) -> String {
     let mut text = text.to_owned();
-    for (kubernetes, compose) in SUBSTRINGS {
-        text = text.replace(kubernetes, compose);
+    for (kubernetes, compose) in PHRASES {
+        text = replace_phrase(&text, kubernetes, compose);
     }
     text.split_inclusive([' ', '\n']).map(translate_word).collect()
+}
+
+/// Replaces each occurrence of `phrase` that is not part of a longer word or name.
+fn replace_phrase(text: &str, phrase: &str, replacement: &str) -> String {
+    // A phrase such as `Service default/` is always followed by a name.
+    let is_prefix = phrase.ends_with([' ', '/']);
+
+    let mut output = String::with_capacity(text.len());
+    let mut copied_until = 0;
+    for (start, _) in text.match_indices(phrase) {
+        let end = start + phrase.len();
+        let begins_in_name = continues_name(text[..start].chars().rev());
+        let ends_in_name = !is_prefix && continues_name(text[end..].chars());
+        if !begins_in_name && !ends_in_name {
+            output.extend([&text[copied_until..start], replacement]);
+            copied_until = end;
+        }
+    }
+    output.push_str(&text[copied_until..]);
+    output
+}
+
+/// Whether the characters beside a phrase, nearest first, make it part of a longer word or name.
+fn continues_name(mut neighbours: impl Iterator<Item = char>) -> bool {
+    match neighbours.next() {
+        Some('.' | '-' | '_' | '/') => neighbours.next().is_some_and(char::is_alphanumeric),
+        Some(letter) => letter.is_alphanumeric(),
+        None => false,
+    }
 }
 
 /// Translates one word, and keeps the `'s`, punctuation and whitespace that follow it in `token`.
@@ -59,6 +90,27 @@ fn translate_word(token: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rstest::rstest;
+
+    #[rstest]
+    #[case("c lost its nodes.conf.")]
+    #[case("Raise its cluster-node-timeout, and read its `CLUSTER NODES`.")]
+    #[case("The cluster has lost its nodes.")]
+    #[case("It limits node memory in its node.conf and its node_modules.")]
+    #[case("See events/pod-deleted.feature and GEN-3-node-rebooted-a.")]
+    fn a_phrase_inside_a_name_stays(#[case] text: &str) {
+        assert_eq!(super::in_compose_words(text), text);
+    }
+
+    #[rstest]
+    #[case("its node, its node's disk, its node.", "its host, its host's disk, its host.")]
+    #[case("`--event pod-deleted,node-rebooted`", "`--event container-removed,host-rebooted`")]
+    #[case("readiness probes and persistent volumes", "healthchecks and named volumes")]
+    #[case("(through Service a)", "(through service a)")]
+    fn a_whole_phrase_is_translated(#[case] text: &str, #[case] expected: &str) {
+        assert_eq!(super::in_compose_words(text), expected);
+    }
+
     #[test]
     fn names_and_paths_stay() {
         let text = super::in_compose_words(
