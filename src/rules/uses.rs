@@ -133,7 +133,7 @@ pub(super) fn weigh_by_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) 
 
     match &usage.purpose {
         Some(purpose) if matters_for(purpose.kind, draft) => {
-            emphasize_for_use(usage, purpose, draft)
+            emphasize_for_use(usage, purpose, draft);
         }
         None if usage.hides_findings && draft.impact <= FindingImpact::Risk => {
             ask_for_use(facts, draft);

@@ -17,7 +17,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         Err(SurvivalError::Fault(error)) => match *error {
             // A pod cannot be evicted, for example because a disruption budget protects it.
             FaultError::Kept(reason) => {
-                run.skip_event(format!("its node cannot be drained: {reason}"))
+                run.skip_event(format!("its node cannot be drained: {reason}"));
             }
             other => return Err(other.into()),
         },

@@ -61,7 +61,7 @@ impl Credentials {
             }
             (Some(user), None) => self.acl_users.push(user.to_owned()),
             (None, None) => {
-                self.complete_logins.push(Credential { username: None, password: None })
+                self.complete_logins.push(Credential { username: None, password: None });
             }
         }
     }

@@ -398,7 +398,7 @@ impl ServerAccess {
             let candidate = Endpoint { username, password, ..endpoint.clone() };
             match probe::log_in(client, candidate, &prefixes, self.is_sentinel).await {
                 Ok(granted) if granted.forbidden_inspections.contains(&true) => {
-                    restricted.push(granted)
+                    restricted.push(granted);
                 }
                 Ok(granted) => return Ok(granted),
                 // Redis closes the connection if a password is too long.

@@ -105,7 +105,7 @@ impl SurvivalRun {
 
         let is_sample = bytes < full_bytes;
         self.update_capacity(|capacity| {
-            capacity.predicted_for_bytes = is_sample.then_some(full_bytes)
+            capacity.predicted_for_bytes = is_sample.then_some(full_bytes);
         });
         Ok(bytes)
     }

@@ -494,7 +494,7 @@ impl SurvivalRun {
                 self.poll_during(fault::return_node(target, &node, NODE_MONITOR_TIMEOUT)).await?;
             }
             LastingFault::KeptStopped(barrier) => {
-                Box::pin(self.lift_barrier(victims, barrier)).await?
+                Box::pin(self.lift_barrier(victims, barrier)).await?;
             }
         }
         Ok(())

@@ -99,7 +99,7 @@ impl Openings {
                 self.failures.push(failure.unless(Some(doubt)));
             }
             PortOwner::Sidecar(name) => {
-                push_new(&mut self.unexplained_containers, format!("container {name}"))
+                push_new(&mut self.unexplained_containers, format!("container {name}"));
             }
             PortOwner::Unrelated => {}
         }

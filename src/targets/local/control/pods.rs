@@ -172,7 +172,7 @@ pub(super) fn delete(store: &ClusterStore, pod: &Value, grace_override: Option<u
         store.remove(&key);
     } else {
         store.update_if_same_uid(&key, &pod["metadata"]["uid"], |pod| {
-            mark_terminating(pod, grace_seconds)
+            mark_terminating(pod, grace_seconds);
         });
     }
 }

@@ -329,7 +329,7 @@ impl PodStatusReport {
                     counts.succeeded += usize::from(termination.code == 0);
                 }
                 ReportedState::Waiting { .. } if container.last_termination.is_some() => {
-                    counts.stopped += 1
+                    counts.stopped += 1;
                 }
                 ReportedState::Waiting { .. } => counts.waiting += 1,
             }
