@@ -506,7 +506,7 @@ mod tests {
     ) {
         let monitor = json!({"run_id": "a", "flags": "master", "reachable_replicas": ["b"]});
         let members = json!([
-            {"pod": "a-x1", "workload": "a", "services": ["primary", "cache"], "run_id": "a", "state": {"redis": {}}},
+            {"pod": "a-x1", "workload": "a", "services": ["a", "primary", "cache"], "run_id": "a", "state": {"redis": {}}},
             {"pod": "b", "workload": "b", "run_id": "b", "state": {"redis": {"follows": "a", "link_up": true}}},
             {"pod": "c", "workload": "c", "run_id": "c", "state": {"redis": {"follows": followed, "link_up": true}}},
             {"pod": "s", "is_sentinel": true, "state": {"sentinel": {"monitors": [monitor]}}},

@@ -318,10 +318,7 @@ impl Member {
     /// Services. A Service may lead to other pods too.
     pub(super) fn is_reached_by(&self, host: &str) -> bool {
         let first_label = host.split('.').next().unwrap_or_default();
-        // A Compose service is reached by its name even if it publishes no port of Redis.
-        let workload_name = self.workload.rsplit('/').next().unwrap_or_default();
-        let mut names = self.services.iter().map(String::as_str).chain([workload_name]);
-        self.is_at(host) || names.any(|name| name.eq_ignore_ascii_case(first_label))
+        self.is_at(host) || self.services.iter().any(|name| name.eq_ignore_ascii_case(first_label))
     }
 }
 

@@ -262,6 +262,18 @@ fn a_cluster_without_volumes_is_formed_again_by_up_and_loses_its_data() {
 }
 
 #[test]
+fn a_replica_finds_a_master_that_publishes_only_another_port() {
+    let text = "services:
+  a: {image: 'redis:7.0', ports: ['6390:6390'], command: --repl-diskless-sync-delay 0}
+  b: {image: 'redis:7.0', ports: ['6391:6391'], command: --replicaof a 6379}
+";
+    let answer =
+        Repository::of(&[("compose.yaml", text)]).run("verify . --event container-terminated");
+    answer.is(0, &["keeps all 300 writes"]);
+    assert!(!answer.output.contains("not tested"), "{}", answer.output);
+}
+
+#[test]
 fn the_heading_names_the_file_of_its_redis() {
     let pod = "{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {volumes: [{name: conf, configMap: {name: conf}}], containers: [\
         {name: a, image: 'redis:7.0', args: [/conf/redis.conf], volumeMounts: [{name: conf, mountPath: /conf}]}]}}";

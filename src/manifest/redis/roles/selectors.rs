@@ -107,8 +107,11 @@ fn services_by_labels(
 
         let headless = service.str_at("/spec/clusterIP") == Some("None");
         let entries: Vec<(String, &Value)> = service.items_at("/spec/ports").collect();
-        // A headless Service needs no ports, because its name resolves to the pods.
-        if headless && entries.is_empty() {
+        // A headless Service needs no ports, because its name resolves to the pods. The name of a
+        // Compose service leads to every port, also if the service publishes only other ones.
+        let has_pod_port = entries.iter().any(|(_, entry)| leads_to(workload, entry, pod_port));
+        let has_unlisted_port = workload.object.is_of_compose() && !has_pod_port;
+        if headless && (entries.is_empty() || has_unlisted_port) {
             service_ports.push(ServicePort {
                 key: service.key(),
                 port: pod_port,
@@ -121,13 +124,19 @@ fn services_by_labels(
 
         for (pointer, entry) in entries {
             let Some(port) = entry.get("port").and_then(as_port_number) else { continue };
-            if target_port(workload, entry, port) == Some(pod_port) {
+            if leads_to(workload, entry, pod_port) {
                 let key = service.key();
                 service_ports.push(ServicePort { key, port, headless, pointer, tls });
             }
         }
     }
     service_ports
+}
+
+/// Whether this entry of a Service's `ports` leads to `pod_port`.
+fn leads_to(workload: &Workload<'_>, entry: &Value, pod_port: u16) -> bool {
+    let port = entry.get("port").and_then(as_port_number);
+    port.is_some_and(|port| target_port(workload, entry, port) == Some(pod_port))
 }
 
 /// Resolves the `targetPort` of an entry of a Service's `ports`. It defaults to the entry's `port`.
