@@ -72,8 +72,9 @@ pub(super) fn is_address_of_removed_pod(context: &SymptomContext<'_>, host: &str
 pub(in crate::rules) fn last_replication_error<'a>(
     context: &SymptomContext<'a>,
 ) -> Option<&'a str> {
-    let log = context.logs().next_back()?;
-    let newest_first = log.lines.iter().rev().map(String::as_str);
+    // A replica that has just restarted may not have tried to log in yet, so its earlier logs
+    // count.
+    let newest_first = context.logs().flat_map(|log| &log.lines).rev().map(String::as_str);
     let recent_errors = newest_first
         .take_while(|line| !Logged::InSync.is_in(line))
         .filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line))
