@@ -251,7 +251,7 @@ fn an_unexplained_loss_gets_the_cause_of_sentinels_that_act_alone() {
     json!({"REDIS/uid": "a", "/warnings": [{"object": "redis-5d", "reason": "FailedCreate", "message": ""}]}))]
 #[case("rollout-waits-for-volume", SymptomKind::StuckRollout, json!({"/stuck_rollout": "Multi-Attach error"}))]
 #[case("replica-cannot-log-in", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH"]}))]
-#[case("replica-cannot-log-in", problem(Kind::ReplicaNotSynced), json!({"/logs/0/lines": ["-NOAUTH"], "/logs/1/lines": ["Unable to connect to MASTER"]}))]
+#[case("replica-cannot-log-in", problem(Kind::ReplicaNotSynced), json!({"/logs/0/pod": "b", "/logs/0/lines": ["-NOAUTH"], "/logs/1/lines": ["Unable to connect to MASTER"]}))]
 #[case("cause-unknown", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH", "Finished with success"]}))]
 #[case("replica-cannot-connect", problem(Kind::ReplicaNotSynced), json!({"REDIS/state/redis/follows": "a"}))]
 #[case("cause-unknown", problem(Kind::SentinelWithoutPeers), json!({"REDIS/state/redis/follows": "s",
