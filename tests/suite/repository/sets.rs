@@ -262,6 +262,25 @@ fn a_cluster_without_volumes_is_formed_again_by_up_and_loses_its_data() {
 }
 
 #[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_set_up_that_names_only_fixed_addresses_forms_the_cluster() {
+    let mut text =
+        "networks: {default: {ipam: {config: [{subnet: 172.30.7.0/24}]}}}\nservices:\n".to_owned();
+    for number in 11..=13 {
+        text += &format!(
+            "  n{number}: {{image: 'redis:7.0', command: --cluster-enabled yes, networks: {{default: {{ipv4_address: 172.30.7.{number}}}}}}}\n"
+        );
+    }
+    text += "  join: {image: 'redis:7.0', volumes: ['./join.sh:/join.sh'], command: sh /join.sh}\n";
+    let script = "redis-cli --cluster create 172.30.7.11:6379 172.30.7.12:6379 172.30.7.13:6379 --cluster-yes\n";
+
+    let answer = Repository::of(&[("compose.yaml", &text), ("join.sh", script)])
+        .run("verify . --event container-terminated");
+    answer.is(0, &["keeps all 900 writes"]);
+    assert!(!answer.output.contains("cluster-not-formed"), "{}", answer.output);
+}
+
+#[test]
 fn a_replica_finds_a_master_that_publishes_only_another_port() {
     let text = "services:
   a: {image: 'redis:7.0', ports: ['6390:6390'], command: --repl-diskless-sync-delay 0}

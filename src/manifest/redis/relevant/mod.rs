@@ -199,7 +199,7 @@ impl<'s> RedisDependencies<'s> {
             }
         }
         for service in index.manifests.workloads() {
-            if creates_cluster_through_host(index, &service) {
+            if is_cluster_creator(index, &service) {
                 needed.add_workload(&service.object.key());
             }
         }
@@ -462,14 +462,11 @@ fn may_set_up_redis(job: &Workload<'_>) -> bool {
         && job.containers().any(|container| products::mentions_redis(container.image().base()))
 }
 
-/// Whether the workload is a Compose service that creates a Redis Cluster through the address and
-/// ports of the host, and so names no other service.
-fn creates_cluster_through_host(index: &ObjectIndex<'_>, service: &Workload<'_>) -> bool {
-    let uses_host_address = service.object.compose_lifecycle().is_some_and(|compose_settings| {
-        compose_settings.wiring.assumed_host.is_some() && compose_settings.wiring.uses.is_some()
-    });
+/// Whether the workload is a Compose service that creates a Redis Cluster. It may name no other
+/// service, but only their fixed addresses or the ports of the host.
+fn is_cluster_creator(index: &ObjectIndex<'_>, service: &Workload<'_>) -> bool {
     let has_tools = service.containers().any(|container| container.image().family().is_some());
-    uses_host_address
+    service.object.is_of_compose()
         && has_tools
         && index.commands(service).iter().any(ScriptCommand::creates_cluster)
 }
