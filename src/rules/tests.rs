@@ -251,7 +251,6 @@ fn an_unexplained_loss_gets_the_cause_of_sentinels_that_act_alone() {
     json!({"REDIS/uid": "a", "/warnings": [{"object": "redis-5d", "reason": "FailedCreate", "message": ""}]}))]
 #[case("rollout-waits-for-volume", SymptomKind::StuckRollout, json!({"/stuck_rollout": "Multi-Attach error"}))]
 #[case("replica-cannot-log-in", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH"]}))]
-#[case("replica-cannot-log-in", problem(Kind::ReplicaNotSynced), json!({"/logs/0/pod": "b", "/logs/0/lines": ["-NOAUTH"], "/logs/1/lines": ["Unable to connect to MASTER"]}))]
 #[case("cause-unknown", problem(Kind::ReplicaNotSynced), json!({"/logs/1/lines": ["-NOAUTH", "Finished with success"]}))]
 #[case("replica-cannot-connect", problem(Kind::ReplicaNotSynced), json!({"REDIS/state/redis/follows": "a"}))]
 #[case("cause-unknown", problem(Kind::SentinelWithoutPeers), json!({"REDIS/state/redis/follows": "s",
@@ -278,6 +277,22 @@ fn a_rule_needs_all_of_its_evidence(
         less.as_object_mut().unwrap().remove(key);
         assert_eq!(ids(&findings(PASSWORD, &less, &kinds)), ["cause-unknown"], "without {key}");
     }
+}
+
+#[rstest]
+#[case::refused_before("-NOAUTH", "replica-cannot-log-in")]
+#[case::not_refused("", "replica-cannot-connect")]
+fn a_replica_that_has_just_restarted_keeps_its_refused_login(
+    #[case] earlier_line: &str,
+    #[case] id: &str,
+) {
+    let changes = json!({
+        "REDIS/state/redis/follows": "a",
+        "/logs/0/pod": "b",
+        "/logs/0/lines": [earlier_line],
+        "/logs/1/lines": ["Unable to connect to MASTER"],
+    });
+    assert_eq!(ids(&findings(PASSWORD, &changes, &[problem(Kind::ReplicaNotSynced)])), [id]);
 }
 
 const FLUSH: &str = "for node in a b c; do redis-cli -h $node flushall; done";
