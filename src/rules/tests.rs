@@ -303,6 +303,7 @@ const RESET: &str = "redis-cli -h a cluster reset hard";
 #[case::a_reset(RESET, problem(Kind::ClusterSplit), json!({}), "set-up-resets-cluster")]
 #[case::a_reset_gives_a_new_id(RESET, problem(Kind::ClusterSplit),
     json!({"REDIS/state/redis/cluster": [{"id": "new", "flags": "myself"}]}), "set-up-resets-cluster")]
+#[case::after_a_check("redis-cli -h a cluster info | grep -q ok || redis-cli -h a flushall", LOST, json!({}), "cause-unknown")]
 #[case::a_flush_splits_nothing(FLUSH, problem(Kind::ClusterSplit), json!({}), "cause-unknown")]
 #[case::it_did_not_run_again(FLUSH, LOST, json!({"/rerun_setups": []}), "cause-unknown")]
 #[case::another_one_ran_again(FLUSH, LOST, json!({"/rerun_setups": ["Job default/other"]}), "cause-unknown")]

@@ -7,7 +7,7 @@ use crate::{
     base::assumption::{Assumption, AssumptionKind},
     manifest::{Edit, FactSource, Place, Workload, roles::ScriptCommand},
     rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
-    survival::{observation::ContainerLog, result::SymptomKind},
+    survival::{observation::ContainerLog, result::SymptomKind, view::HealthView},
     verdicts::finding::Finding,
 };
 
@@ -76,7 +76,7 @@ pub(super) fn explain_formed_by_run(context: &SymptomContext<'_>) -> Option<Expl
     let last_line = log.lines.last().map(String::as_str);
     let explanation = point_at_setup(context.explain(why), &setup)
         .quote(log.last_error().or(last_line))
-        .with_fact_source(source_of_failure(&setup, &commands, log));
+        .with_fact_source(source_of_failure(&setup, &commands, log, view));
 
     // Show no fix: the rule's usual one asks for a set-up, and these manifests have one already.
     Some(explanation.fix(""))
@@ -116,12 +116,13 @@ fn source_of_failure(
     setup: &Workload<'_>,
     commands: &[ScriptCommand],
     log: &ContainerLog,
+    view: &HealthView,
 ) -> FactSource {
     if !setup.object.is_of_compose() {
         return FactSource::Observed;
     }
 
-    if setup.object.shares_loopback() || uses_fixed_address(commands, log) {
+    if setup.object.shares_loopback() || uses_foreign_address(commands, log, view) {
         // Record that the run ignores these addresses, which may be what hinders the set-up.
         let assumption = Assumption::hindering(
             AssumptionKind::Ignored,
@@ -139,14 +140,22 @@ fn source_of_failure(
     FactSource::Observed
 }
 
-/// Whether the set-up's commands or its last error name a node other than by its Compose service.
-fn uses_fixed_address(commands: &[ScriptCommand], log: &ContainerLog) -> bool {
-    let is_fixed = |host: &str| host == "localhost" || host.contains('.') || host.is_empty();
+/// Whether the set-up's commands or its last error name a node by an address that no server has.
+fn uses_foreign_address(commands: &[ScriptCommand], log: &ContainerLog, view: &HealthView) -> bool {
+    let is_foreign = |host: &str| is_foreign_address(host, view);
     let mut hosts = commands
         .iter()
         .filter(|command| command.creates_cluster())
         .flat_map(ScriptCommand::node_hosts);
-    hosts.any(is_fixed) || unreachable_host(log).is_some_and(is_fixed)
+    hosts.any(is_foreign) || unreachable_host(log).is_some_and(is_foreign)
+}
+
+/// Whether the host is neither the name of a Compose service nor the address of a server.
+fn is_foreign_address(host: &str, view: &HealthView) -> bool {
+    if host.is_empty() || host == "localhost" {
+        return true;
+    }
+    host.contains('.') && view.members.iter().all(|member| member.ip != host)
 }
 
 /// Returns the host that `redis-cli` could not connect to, if that is the last error in the log.

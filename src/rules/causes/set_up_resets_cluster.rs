@@ -54,8 +54,11 @@ fn blame_setup(
     suspects: &[&str],
 ) -> Option<Explanation> {
     let commands = context.facts.objects.commands(setup);
-    let culprit =
-        commands.iter().find(|command| suspects.iter().any(|name| sends(command, name)))?;
+    // A set-up that asks for the state of the cluster first may skip the commands that follow.
+    let culprit = commands
+        .iter()
+        .take_while(|command| !sends(command, "CLUSTER INFO"))
+        .find(|command| suspects.iter().any(|name| sends(command, name)))?;
 
     // Name all of them, because the symptoms of one set-up share one finding.
     let sent: Vec<String> = WIPING_COMMANDS

@@ -77,6 +77,11 @@ fn knows_node(view: &HealthView, member: &Member, node_id: &str) -> bool {
         .any(|node| node.id == node_id)
 }
 
+/// Whether `docker compose up` leaves this service out unless its profile is named.
+fn is_on_demand(service: &Object) -> bool {
+    service.compose_lifecycle().is_some_and(|lifecycle| lifecycle.is_on_demand)
+}
+
 impl SurvivalRun {
     /// Makes sure that the cluster is formed, and records how. Returns `false`, and does nothing,
     /// if the Redis under test is not in cluster mode.
@@ -138,6 +143,10 @@ impl SurvivalRun {
 
         self.await_dns().await?;
         setups.retain(|setup| self.plan.can_run(setup));
+        // An administrator starts a set-up that is in a profile of its own only for empty nodes.
+        if has_slots(&nodes) {
+            setups.retain(|setup| !is_on_demand(setup));
+        }
         for setup in &setups {
             self.rerun_setup(setup).await?;
         }

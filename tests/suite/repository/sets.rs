@@ -281,6 +281,17 @@ fn a_set_up_that_names_only_fixed_addresses_forms_the_cluster() {
 }
 
 #[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn up_leaves_out_a_set_up_in_a_profile_of_its_own() {
+    let script = format!(
+        "for node in a b c; do until redis-cli -h $$node flushall; do sleep 0.1; done; done; {CREATE}"
+    );
+    let repository = cluster(Some(&script));
+    repository.shell("sed -i 's/join: {/join: {profiles: [set-up], /' compose.yaml").passes();
+    repository.run("verify . --event all-pods-deleted").is(0, &["keeps all 900 writes"]);
+}
+
+#[test]
 fn a_replica_finds_a_master_that_publishes_only_another_port() {
     let text = "services:
   a: {image: 'redis:7.0', ports: ['6390:6390'], command: --repl-diskless-sync-delay 0}

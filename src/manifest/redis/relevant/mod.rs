@@ -462,11 +462,14 @@ fn may_set_up_redis(job: &Workload<'_>) -> bool {
         && job.containers().any(|container| products::mentions_redis(container.image().base()))
 }
 
-/// Whether the workload is a Compose service that creates a Redis Cluster. It may name no other
-/// service, but only their fixed addresses or the ports of the host.
+/// Whether the workload is a Compose service that creates a Redis Cluster through the fixed
+/// addresses of the project or the ports of the host. A service that names only other addresses is
+/// left out, because on a Kubernetes target it would reach machines outside the run.
 fn is_cluster_creator(index: &ObjectIndex<'_>, service: &Workload<'_>) -> bool {
+    let lifecycle = service.object.compose_lifecycle();
+    let uses_known_address = lifecycle.is_some_and(|lifecycle| lifecycle.wiring.uses.is_some());
     let has_tools = service.containers().any(|container| container.image().family().is_some());
-    service.object.is_of_compose()
+    uses_known_address
         && has_tools
         && index.commands(service).iter().any(ScriptCommand::creates_cluster)
 }

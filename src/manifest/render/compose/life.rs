@@ -47,6 +47,10 @@ pub(crate) struct ContainerLifecycle {
     pub(crate) external_volumes: Vec<String>,
     /// Whether the file is for Swarm, which may spread the services over several machines.
     pub(crate) is_for_swarm: bool,
+    /// Whether the service is only in profiles that no Redis or Sentinel is in, so that the `up`
+    /// which starts Redis does not start it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_on_demand: bool,
     /// The addresses at which the service is reached, and the other hosts that it knows.
     pub(crate) wiring: Wiring,
 }
@@ -87,6 +91,12 @@ impl Project {
         roles: &Roles,
         addresses: &ProjectWiring,
     ) {
+        let server_profiles: Vec<&Value> = roles
+            .servers()
+            .filter_map(|server| set.get(&server.id.workload))
+            .flat_map(|object| list(&self.model["services"][object.service_name()], "/profiles"))
+            .collect();
+
         for object in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
             let name = object.service_name();
             let service = &self.model["services"][name];
@@ -98,6 +108,9 @@ impl Project {
                 .collect();
             let root_folders =
                 if server.is_some() { self.mounts_of_missing_folders(service) } else { Vec::new() };
+            let profiles = list(service, "/profiles");
+            let starts_with_redis = profiles.is_empty()
+                || profiles.iter().any(|profile| server_profiles.contains(&profile));
             let lifecycle = ContainerLifecycle {
                 restart: self.effective_restart_policy(name, server),
                 depends_on,
@@ -105,6 +118,7 @@ impl Project {
                 root_folders,
                 external_volumes: self.mounts_of_external_volumes(service),
                 is_for_swarm: self.is_for_swarm(&object.place.file),
+                is_on_demand: !starts_with_redis,
                 wiring: addresses.wiring(name),
             };
 
