@@ -53,7 +53,29 @@ pub(super) fn plain_and_tls_services(
         let uses_tls = true;
         service_ports.extend(services(set, workload, tls.port, uses_tls));
     }
+
+    // The name of a Compose service leads to every port, also if it publishes only other ones.
+    let (pod_port, uses_tls) = match tls {
+        Some(tls) if port == 0 => (tls.port, true),
+        _ => (port, false),
+    };
+    if service_ports.is_empty() && pod_port != 0 && workload.object.is_of_compose() {
+        for service in set.selectors("Service", workload) {
+            if selects_labels(service, workload.labels()) {
+                service_ports.push(unlisted_port(service, pod_port, uses_tls));
+            }
+        }
+    }
     service_ports
+}
+
+fn selects_labels(service: &Object, labels: &Map<String, Value>) -> bool {
+    service.at("/spec/selector").is_some_and(|wanted| selector::selects(wanted, labels))
+}
+
+/// Returns a port of the pods behind a headless Service that the Service does not list.
+fn unlisted_port(service: &Object, port: u16, tls: bool) -> ServicePort {
+    ServicePort { key: service.key(), port, headless: true, pointer: "/spec".to_owned(), tls }
 }
 
 /// Returns the Service ports that lead to a port of the workload's pods. `tls` says whether that
@@ -101,42 +123,27 @@ fn services_by_labels(
 ) -> Vec<ServicePort> {
     let mut service_ports = Vec::new();
     for service in set.selectors("Service", workload) {
-        if !service.at("/spec/selector").is_some_and(|wanted| selector::selects(wanted, labels)) {
+        if !selects_labels(service, labels) {
             continue;
         }
 
         let headless = service.str_at("/spec/clusterIP") == Some("None");
         let entries: Vec<(String, &Value)> = service.items_at("/spec/ports").collect();
-        // A headless Service needs no ports, because its name resolves to the pods. The name of a
-        // Compose service leads to every port, also if the service publishes only other ones.
-        let has_pod_port = entries.iter().any(|(_, entry)| leads_to(workload, entry, pod_port));
-        let has_unlisted_port = workload.object.is_of_compose() && !has_pod_port;
-        if headless && (entries.is_empty() || has_unlisted_port) {
-            service_ports.push(ServicePort {
-                key: service.key(),
-                port: pod_port,
-                headless,
-                pointer: "/spec".to_owned(),
-                tls,
-            });
+        // A headless Service needs no ports, because its name resolves to the pods.
+        if headless && entries.is_empty() {
+            service_ports.push(unlisted_port(service, pod_port, tls));
             continue;
         }
 
         for (pointer, entry) in entries {
             let Some(port) = entry.get("port").and_then(as_port_number) else { continue };
-            if leads_to(workload, entry, pod_port) {
+            if target_port(workload, entry, port) == Some(pod_port) {
                 let key = service.key();
                 service_ports.push(ServicePort { key, port, headless, pointer, tls });
             }
         }
     }
     service_ports
-}
-
-/// Whether this entry of a Service's `ports` leads to `pod_port`.
-fn leads_to(workload: &Workload<'_>, entry: &Value, pod_port: u16) -> bool {
-    let port = entry.get("port").and_then(as_port_number);
-    port.is_some_and(|port| target_port(workload, entry, port) == Some(pod_port))
 }
 
 /// Resolves the `targetPort` of an entry of a Service's `ports`. It defaults to the entry's `port`.
