@@ -16,13 +16,11 @@ use crate::{
         StepResult, World,
         stage::{ScenarioStage, live::pods_of},
     },
-    survival::run::cluster_setups,
     targets::status::{ContainerStatus, RETRIED_CRASH},
 };
 use serde_json::Value;
 
-/// A Compose service that Docker never restarts, and that is neither Redis, nor Sentinel, nor the
-/// set-up of a Redis Cluster.
+/// A Compose service that Docker never restarts, and that is neither Redis nor Sentinel.
 struct ServiceWithoutPolicy {
     service: Object,
     /// The uids of its pods whose container runs.
@@ -65,7 +63,15 @@ pub(super) async fn record_crash_counts(world: &mut World) {
 
 /// Adds a caveat for each application that crashed and was started again.
 pub(super) async fn qualify_pass(world: &mut World) -> StepResult {
-    let applications = services_without_policy(&world.stage).await?;
+    let mut applications = services_without_policy(&world.stage).await?;
+    // The set-up of a Redis Cluster is expected to fail when `up` runs it on a formed cluster.
+    if let Some(run) = &world.engine.run {
+        let observation = run.observation.borrow();
+        applications.retain(|application| {
+            !observation.rerun_setups.contains(&application.service.key().to_string())
+        });
+    }
+
     for application in &applications {
         if let Some(caveat) = restart_caveat(world, application) {
             world.stage.assumptions.add(caveat.about(VerdictTopic::Applications));
@@ -139,15 +145,12 @@ async fn services_without_policy(stage: &ScenarioStage) -> StepResult<Vec<Servic
     }
 
     let roles = stage.roles()?;
-    // A service that sets up a Redis Cluster is expected to fail once the cluster is formed. Its
-    // problems are reported separately.
-    let setups = cluster_setups(&manifests, &roles);
 
     let mut applications = Vec::new();
     for service in services {
         let key = service.key();
         let is_redis_or_sentinel = roles.servers().any(|server| server.id.workload == key);
-        if is_redis_or_sentinel || setups.iter().any(|setup| setup.key() == key) {
+        if is_redis_or_sentinel {
             continue;
         }
 
