@@ -14,7 +14,8 @@ pub struct Assumption {
     pub(crate) kind: AssumptionKind,
     /// The thing that differs, in a few words: `password`.
     pub(crate) subject: String,
-    /// A sentence without a full stop. It includes the remedy if the record can void a verdict.
+    /// A sentence without a full stop. If the difference can turn a verdict into "not tested", the
+    /// sentence includes the remedy.
     pub(crate) text: String,
     pub(crate) effect: VerdictEffect,
     pub(crate) topic: VerdictTopic,
@@ -32,8 +33,8 @@ pub(crate) enum AssumptionKind {
     OwnProgram,
     /// The run generated an object that no file defines, or changed one to fit the cluster.
     Invented,
-    /// A check has shown less than its wording claims. The record's `subject` is the note that the
-    /// report prints beside the guarantee.
+    /// A check has shown less than its wording claims. Here `subject` is not the thing that
+    /// differs, but the note that the report prints beside the checked guarantee.
     Caveat,
     /// A field or a limit is not enforced.
     Ignored,
@@ -67,13 +68,15 @@ pub(crate) enum AssumptionKind {
 pub(crate) enum VerdictEffect {
     /// No verdict depends on the difference.
     None,
-    /// A pass may depend on the difference, and the report says so.
+    /// The difference may have helped the run to pass. A pass counts, and the report names the
+    /// difference.
     Helps,
-    /// A pass covers only a part of the guarantee.
+    /// The run tested only a part of what was asked. A pass counts, and the report names the
+    /// difference.
     Narrows,
-    /// The difference can explain a failure, so a failure does not count.
+    /// The difference may have caused a failure, so a failure becomes "not tested". A pass counts.
     Hinders,
-    /// Neither a pass nor a failure counts.
+    /// The difference may have caused either result, so both become "not tested".
     Decides,
 }
 
@@ -81,7 +84,7 @@ pub(crate) enum VerdictEffect {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum VerdictTopic {
-    /// Every verdict has this topic.
+    /// The difference concerns every verdict.
     Any,
     /// Whether Redis starts.
     Start,
@@ -95,9 +98,9 @@ pub(crate) enum VerdictTopic {
     Kernel,
     /// The applications that use Redis.
     Applications,
-    /// The present step checks an answer that depends on the version of Redis.
+    /// The version of Redis. It matters only to a step that checks an answer which depends on it.
     Version,
-    /// A command of the present step has failed, perhaps for lack of a file.
+    /// A file that the run lacks. It matters only to a step whose command has failed.
     MissingFile,
 }
 
@@ -129,20 +132,23 @@ impl Assumption {
         Self::new(kind, VerdictEffect::Hinders, subject, text)
     }
 
-    /// Converts the record for a difference in an application, as opposed to one in Redis. The
-    /// result voids no verdict about Redis, but a pass that involves applications may have to name
-    /// it.
+    /// Weakens the record, because the difference is in an application and not in Redis. It then
+    /// turns no verdict into "not tested". At most, the report names it beside a pass.
     pub(crate) fn in_application(self) -> Self {
         match (self.effect, self.topic) {
+            // These cannot explain a pass. For example, an ignored CPU limit of an application does
+            // not change what Redis does when it is full.
             (VerdictEffect::None | VerdictEffect::Hinders, _) | (_, VerdictTopic::Capacity) => {
                 Self { effect: VerdictEffect::None, ..self }
             }
+            // A kernel setting, such as an application's `sysctls`, keeps its topic.
             (_, VerdictTopic::Kernel) => Self { effect: VerdictEffect::Helps, ..self },
+            // Any other difference matters only to verdicts that involve the applications.
             _ => Self { effect: VerdictEffect::Helps, topic: VerdictTopic::Applications, ..self },
         }
     }
 
-    /// Whether this difference voids a failure on its topic, so that it is not a violation.
+    /// Whether this difference turns a failure on its topic into "not tested".
     pub(crate) fn explains_failure(&self) -> bool {
         check_against_assumptions(
             ProposedVerdict::Failure,

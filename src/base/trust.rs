@@ -1,9 +1,10 @@
 //! Limits what an untrusted change, such as a pull request, may use outside its repository.
 //!
-//! `gate` compares a change with its base version. While the base is read, the paths, URLs, scripts
-//! and environment variables that it uses are recorded in a [`Confinement`]. The change may then
-//! use only those. All code that reads manifests or runs scripts asks a [`Trust`], which holds the
-//! confinement if there is one.
+//! The command `gate` compares a change with its *base*, the version of the repository that it is
+//! to be merged into. While the base is read, the paths, URLs, scripts and environment variables
+//! that it uses are recorded in a [`Confinement`]. The change may then use only those. All code
+//! that reads manifests or runs scripts asks a [`Trust`], which holds the confinement if there is
+//! one.
 
 use crate::base::root::BaseFolder;
 use serde::{Deserialize, Serialize};
@@ -42,44 +43,49 @@ pub(crate) type ChildEnvironment = Vec<(OsString, OsString)>;
 /// The paths, scripts and variables that one version of the repository may use.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Confinement {
-    /// The root folder of this version of the repository.
+    /// The top folder of this version of the repository. Everything below it may be read.
     pub(crate) top: PathBuf,
     /// The folders into which this process has copied a part of the repository.
     #[serde(skip)]
     pub(crate) copies: Vec<PathBuf>,
     /// Whether this is the base version, for which everything is admitted and recorded.
     pub(crate) is_base: bool,
-    /// Paths outside the repository, and URLs.
+    /// The URLs, and the paths outside the repository, that may be read.
     pub(crate) references: BTreeSet<String>,
     /// The hashes of the shell scripts that may run outside any pod.
     pub(crate) scripts: BTreeSet<String>,
     /// Variables that Docker Compose may put into containers.
     pub(crate) compose_variables: BTreeSet<String>,
-    /// Variables of shell steps and logins.
+    /// The environment variables that shell steps and logins may read.
     pub(crate) variables: BTreeSet<String>,
-    /// The paths that are named in those commands of the base that run on this machine. A command
-    /// may change its folder, so each entry is matched against the end of a path.
+    /// The paths that the base names in commands that run on this machine. A command may change its
+    /// folder first, so an entry `job.yaml` also matches `deploy/job.yaml`.
     #[serde(skip)]
     pub(crate) named: BTreeSet<PathBuf>,
-    /// A changed file that a shell step might run.
+    /// A file that the change has altered and that a shell step might run. If there is one, no
+    /// script may run.
     pub(crate) altered_program: Option<PathBuf>,
     /// The refusals that were given so far.
     #[serde(skip)]
     pub(crate) refusals: BTreeSet<String>,
 }
 
-/// The access limits for manifests and features, and the base folder of their relative paths.
+/// The access limits for manifests and Gherkin files, and the folder in which their relative paths
+/// begin.
 ///
-/// Clones share their records. There is no default: each reader must be given one.
+/// Clones share their records. There is no `Default`, so code that reads files must be given a
+/// `Trust`.
 #[derive(Clone, Debug)]
 pub(crate) struct Trust {
+    /// `None` means that there are no limits.
     confinement: Option<Arc<Mutex<Confinement>>>,
+    /// The folder in which relative paths begin. It may lie below the top of the repository.
     root: BaseFolder,
 }
 
 impl Trust {
-    /// Returns the limits set by the parent process: none, unless that is a `gate`. Only commands
-    /// and public functions call this.
+    /// Returns the limits that the parent process has set. There are none unless the parent is
+    /// `gate`. Only the entry points of the crate call this; other code is given a `Trust`.
     pub(crate) fn inherited() -> Self {
         Self::from_variable(env::var_os(CONFINEMENT_VARIABLE))
     }
@@ -90,11 +96,12 @@ impl Trust {
         let Some(json) = value else {
             return Self { confinement: None, root: BaseFolder::default() };
         };
-        let admit_nothing =
-            |_| Confinement { top: "/nonexistent".into(), ..Confinement::default() };
-        Self::confined(
-            serde_json::from_slice(json.as_encoded_bytes()).unwrap_or_else(admit_nothing),
-        )
+        let confinement = match serde_json::from_slice(json.as_encoded_bytes()) {
+            Ok(confinement) => confinement,
+            // No file is below this folder. The default, an empty path, would contain every file.
+            Err(_) => Confinement { top: "/nonexistent".into(), ..Confinement::default() },
+        };
+        Self::confined(confinement)
     }
 
     pub(crate) fn confined(confinement: Confinement) -> Self {
@@ -106,6 +113,7 @@ impl Trust {
         Self { root: BaseFolder::at(folder), ..self.clone() }
     }
 
+    /// Returns the folder in which relative paths begin.
     pub(crate) fn root(&self) -> &BaseFolder {
         &self.root
     }
@@ -157,14 +165,15 @@ impl Trust {
         path.starts_with(repository_root) || copies.iter().any(|copy| path.starts_with(copy))
     }
 
-    /// Whether the path is in the repository, or the base uses it too.
+    /// Whether the path is in the repository, or the base uses it too. While the base is read,
+    /// every path is admitted, and one outside the repository is recorded for the change.
     pub(crate) fn admits_path(&self, path: &Path) -> bool {
         self.is_inside_repository(path)
             || self.admits_reference(&resolved(path, &self.root).display().to_string())
     }
 
-    /// Whether the base uses this outside path or URL too. While the base is read, this also
-    /// records the reference.
+    /// Whether the base uses this URL or outside path too. While the base is read, every reference
+    /// is admitted, and is recorded so that the change may use it.
     pub(crate) fn admits_reference(&self, reference: &str) -> bool {
         self.with_confinement(|confinement| {
             if confinement.is_base {
@@ -191,7 +200,8 @@ impl Trust {
         self.with_confinement(|confinement| confinement.refusals.clone()).unwrap_or_default()
     }
 
-    /// Admits a shell script and the variables that it names. Does nothing unless this is the base.
+    /// Records a shell script of the base and the variables that it names, so that the change may
+    /// use them. Does nothing unless this is the base.
     pub(crate) fn record_script(&self, script: &str) {
         self.with_confinement(|confinement| {
             if confinement.is_base {
@@ -241,7 +251,7 @@ impl Trust {
         let objection =
             self.with_confinement(|confinement| confinement.objection_to_script(script)).flatten();
         match objection {
-            Some(offence) => Err(self.refuse(&format!("the change {offence} outside any pod"))),
+            Some(objection) => Err(self.refuse(&format!("the change {objection} outside any pod"))),
             None => Ok(()),
         }
     }
@@ -261,7 +271,8 @@ impl Trust {
         self.with_confinement(|confinement| confinement.environment())
     }
 
-    /// The variables for Docker Compose. They are fewer, because a Compose file can read them all.
+    /// Returns the environment for Docker Compose, or `None` if there are no limits. It has fewer
+    /// variables than that of other child processes, because a Compose file can read them all.
     pub(crate) fn compose_environment(&self) -> Option<ChildEnvironment> {
         self.with_confinement(|confinement| {
             confinement.select_variables(|name| name == "DOCKER_CONFIG")

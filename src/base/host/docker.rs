@@ -75,6 +75,7 @@ pub(crate) const CGROUP_V2: HostCheck =
 
 fn daemon(host: &dyn Host) -> HostCheckStatus {
     if host.find("docker").is_none() {
+        // The check of the client says that Docker is missing, and how to install it.
         return (CLIENT.run)(host);
     }
     match host.run("docker", &["version", "--format", "{{.Server.Version}}"]) {
@@ -86,9 +87,10 @@ fn daemon(host: &dyn Host) -> HostCheckStatus {
     }
 }
 
-/// Replaces the `status` of a kernel check with `Unknown` if Docker runs on another kernel. This
+/// Replaces a `status` other than `Works` with `Unknown` if Docker runs on another kernel. This
 /// machine's settings say nothing about a remote Docker, or one in a virtual machine.
 fn unknown_if_other_kernel(host: &dyn Host, status: HostCheckStatus) -> HostCheckStatus {
+    // Only Linux has this file. On macOS, Docker always runs in a virtual machine.
     let Some(host_kernel) = host.read("/proc/sys/kernel/osrelease") else {
         return HostCheckStatus::Unknown("Docker runs on another kernel".into());
     };
@@ -146,9 +148,10 @@ fn inotify_limits(host: &dyn Host) -> HostCheckStatus {
     )
 }
 
-/// Checks that the kernel module is loaded. Docker no longer loads it since 27.3, and k3d's nodes
-/// cannot.
+/// Checks that the kernel module is loaded. Since version 27.3 Docker no longer loads it, and k3d's
+/// nodes cannot load it themselves.
 fn br_netfilter(host: &dyn Host) -> HostCheckStatus {
+    // This setting exists only while the module is loaded.
     match host.sysctl("net.bridge.bridge-nf-call-iptables") {
         Some(_) => HostCheckStatus::Works("loaded".into()),
         None => HostCheckStatus::fails(
@@ -163,13 +166,13 @@ fn br_netfilter(host: &dyn Host) -> HostCheckStatus {
 fn nodes_need_cgroup_v2(host: &dyn Host) -> Option<bool> {
     if let Some(image) = host.variable(NODE_IMAGE_VARIABLE) {
         let (_, tag) = image.rsplit_once(":v")?;
-        let (kubernetes, _) = ProgramVersion::find(tag)?;
-        return Some(kubernetes >= ProgramVersion(1, 35));
+        let (kubernetes_version, _) = ProgramVersion::find(tag)?;
+        return Some(kubernetes_version >= ProgramVersion(1, 35));
     }
 
     let output = host.run("kind", &["version"]).ok()?;
-    let (kind, _) = ProgramVersion::find(&output)?;
-    Some(kind >= ProgramVersion(0, 31))
+    let (kind_version, _) = ProgramVersion::find(&output)?;
+    Some(kind_version >= ProgramVersion(0, 31))
 }
 
 fn cgroup_v2(host: &dyn Host) -> HostCheckStatus {

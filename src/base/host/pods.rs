@@ -26,9 +26,13 @@ const EMPTY_TOP_CGROUP: &str = "move this container's processes out of its top c
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 pub(crate) enum NamespaceTrial {
-    /// The namespaces were entered. If other user ids or memory limits do not work in them, the
-    /// respective field holds the reason.
-    Entered { no_other_users: Option<String>, no_memory_limits: Option<String> },
+    /// The namespaces were entered.
+    Entered {
+        /// Why processes cannot change to another user id. `None` if they can.
+        no_other_users: Option<String>,
+        /// Why memory cannot be limited. `None` if it can.
+        no_memory_limits: Option<String>,
+    },
     /// The kernel refused.
     Refused { reason: String },
     /// It failed for another reason.
@@ -85,6 +89,8 @@ pub(crate) const MEMORY_LIMITS: HostCheck = HostCheck {
     },
 };
 
+/// Checks that the user has a range of additional user ids for containers, and could use it in the
+/// namespaces. Root needs no such range.
 fn uid_range(host: &dyn Host) -> HostCheckStatus {
     let range = if is_root(host) {
         Ok("root".into())
@@ -94,6 +100,7 @@ fn uid_range(host: &dyn Host) -> HostCheckStatus {
     match (range, host.trial()) {
         (Err(failure), _) => HostCheckStatus::Fails(failure),
         (Ok(_), Some(NamespaceTrial::Entered { no_other_users: Some(reason), .. })) => {
+            // A failure of `newuidmap` already ends with the remedy, which must not appear twice.
             let remedy = users_remedy(host);
             HostCheckStatus::fails(reason.trim_end_matches(&format!("; {remedy}")), remedy)
         }
@@ -143,42 +150,46 @@ fn cgroup_remedy(host: &dyn Host) -> String {
     let is_writable = host
         .read("/proc/self/mounts")
         .is_some_and(|mounts| mounts.contains(" /sys/fs/cgroup cgroup2 rw"));
-    // The machine's own top cgroup has no such file.
+    // The machine's real top cgroup has no `cgroup.type`. If the file exists, the top cgroup that
+    // this process sees is that of a container.
     let is_in_cgroup_namespace = host.read("/sys/fs/cgroup/cgroup.type").is_some();
-    match (is_root(host), is_container(host)) {
-        (true, _) if is_writable && is_in_cgroup_namespace => EMPTY_TOP_CGROUP.into(),
-        (true, true) => privileged_remedy(host).into(),
-        (true, false) => "mount /sys/fs/cgroup writable, with the memory controller; a container \
+    if is_root(host) && is_writable && is_in_cgroup_namespace {
+        return EMPTY_TOP_CGROUP.into();
+    }
+
+    if is_container(host) {
+        let remedy = privileged_remedy(host);
+        if is_root(host) { remedy.into() } else { format!("{remedy}, and run it with `sudo -E`") }
+    } else if is_root(host) {
+        "mount /sys/fs/cgroup writable, with the memory controller; a container \
                           must be privileged"
-            .into(),
-        (false, true) => format!("{}, and run it with `sudo -E`", privileged_remedy(host)),
-        (false, false) => "run as root, or in a delegated cgroup: `systemd-run --user --scope -p \
+            .into()
+    } else {
+        "run as root, or in a delegated cgroup: `systemd-run --user --scope -p \
                            Delegate=yes redis-conformance …`"
-            .into(),
+            .into()
     }
 }
 
 /// The commands that allow namespaces, after the kernel has refused them.
 pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
-    let is_restricted = host.sysctl(APPARMOR_RESTRICTS) == Some(1);
-    let is_switched_off = host.sysctl(UNPRIVILEGED_CLONE) == Some(0);
+    let apparmor_restricts = host.sysctl(APPARMOR_RESTRICTS) == Some(1);
+    let debian_switch_is_off = host.sysctl(UNPRIVILEGED_CLONE) == Some(0);
     if host.sysctl(MAX_NAMESPACES) == Some(0) {
         format!("run `sudo sysctl -w {MAX_NAMESPACES}=15000`")
     } else if is_pod(host) {
         privileged_remedy(host).into()
     } else if is_container(host) {
-        // Without SYS_ADMIN, an ordinary user would get namespaces but no uid range.
-        let capability = if is_restricted || is_switched_off || !is_root(host) {
-            " --cap-add SYS_ADMIN"
-        } else {
-            ""
-        };
+        // Neither restriction applies to a process with SYS_ADMIN. A user other than root needs it
+        // in any case, and would otherwise get namespaces but no uid range.
+        let needs_sys_admin = apparmor_restricts || debian_switch_is_off || !is_root(host);
+        let capability = if needs_sys_admin { " --cap-add SYS_ADMIN" } else { "" };
         let options = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined \
                        --security-opt systempaths=unconfined";
         format!("start this container with `{options}{capability}`")
-    } else if is_switched_off {
+    } else if debian_switch_is_off {
         format!("run `sudo sysctl -w {UNPRIVILEGED_CLONE}=1`")
-    } else if is_restricted {
+    } else if apparmor_restricts {
         let profile = apparmor_command(&host.program());
         format!(
             "AppArmor restricts them. Allow them for this program:\n  {profile}\nor for all \
@@ -195,14 +206,16 @@ pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
 /// user namespaces, and restricts nothing.
 fn apparmor_command(program: &Path) -> String {
     let path = program.to_string_lossy();
-    // Cargo ends the name of a test program with a hash, which changes with the dependencies.
+    // Cargo ends the name of a test program with a hash, which changes with the dependencies. So
+    // `redis-0123456789abcdef` becomes `redis-*`, and the profile fits later builds too.
     let is_hash = |end: &str| end.len() == 16 && end.chars().all(|digit| digit.is_ascii_hexdigit());
     let path = match path.rsplit_once('-') {
         Some((start, end)) if is_hash(end) => format!("{start}-*"),
         _ => path.into_owned(),
     };
 
-    // Other characters mean something to AppArmor or to the shell, so they become wildcards.
+    // A character such as `{` or `'` means something to AppArmor or to the shell, so it becomes the
+    // wildcard `*`.
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._- ".contains(letter);
     let parts: Vec<&str> = path.split(|letter| !is_plain(letter)).collect();
     let mut pattern = parts.join("*");

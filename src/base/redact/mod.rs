@@ -51,13 +51,15 @@ pub struct Redactor {
 #[derive(Debug, Default)]
 struct KnownSecrets {
     secrets: BTreeSet<Vec<u8>>,
-    /// Pieces of passwords, which are found only as whole words.
+    /// Parts of passwords that a program may print on their own, such as `sword` of `pa$sword`.
+    /// They are found only as whole words.
     pieces: BTreeSet<Vec<u8>>,
     ordinary: OrdinaryWords,
     /// The hashes of the sets of objects that were searched. Most scenarios bring the same objects,
     /// which need no second search.
     searched: HashSet<u64>,
-    /// Compiled on first use, and reset whenever a secret or a name is added.
+    /// The patterns that find these secrets in a text. They are compiled on first use, and reset
+    /// whenever a secret or a name is added.
     patterns: OnceLock<Patterns>,
 }
 
@@ -136,18 +138,25 @@ impl Redactor {
     pub(crate) fn redact_source(&self, text: &str) -> String {
         let text_redactor = Self::from_objects([&text.into()]);
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
-        let in_text = &mut *text_redactor.known.write().unwrap_or_else(PoisonError::into_inner);
+        let found_in_text =
+            &mut *text_redactor.known.write().unwrap_or_else(PoisonError::into_inner);
 
-        // Drop the secrets that are known already. Most lines then have none left, so no second
-        // pattern must be compiled.
-        in_text
+        // Drop the secrets that `known` finds anyway. Most lines then have none left, so no second
+        // pattern must be compiled. An ordinary word stays, because it is found only after a
+        // password's key, and `known` may lack the key that this text uses.
+        found_in_text
             .secrets
             .retain(|secret| !known.secrets.contains(secret) || known.ordinary.is_ordinary(secret));
-        in_text.pieces.retain(|piece| !known.pieces.contains(piece));
-        in_text.ordinary.learn_from(&known.ordinary, in_text.secrets.union(&in_text.pieces));
+        found_in_text.pieces.retain(|piece| !known.pieces.contains(piece));
+
+        // The text alone does not show which words are ordinary. If the manifests have the image
+        // `getorchard/web`, the password `orchard` must not be cut out of that name.
+        found_in_text
+            .ordinary
+            .learn_from(&known.ordinary, found_in_text.secrets.union(&found_in_text.pieces));
 
         let bytes = text.as_bytes();
-        let spans = [known.spans(bytes), in_text.spans(bytes)].concat();
+        let spans = [known.spans(bytes), found_in_text.spans(bytes)].concat();
         let redacted = replace_spans(bytes, spans, &known.ordinary);
         String::from_utf8_lossy(&redacted).into_owned()
     }
@@ -179,6 +188,8 @@ impl Redactor {
     fn json_after(&self, preceding: &str, value: Value) -> Value {
         match value {
             Value::String(text) => {
+                // The ordinary word `redis` is not redacted on its own. So redact it together with
+                // its key: `password=redis` is changed, and `host=redis` is not.
                 let is_password = self.is_known_secret(&text)
                     && self.text(&format!("{preceding}={text}")).ends_with(REDACTED);
                 Value::String(if is_password { REDACTED.to_owned() } else { self.text(&text) })
@@ -199,20 +210,21 @@ impl Redactor {
         let mut preceding = preceding.to_owned();
         let mut redacted = Vec::new();
         for item in items {
-            let preceding_next = match item.as_str() {
-                // The name of the master stands between `auth-pass` and the password.
+            let before_next_item = match item.as_str() {
+                // In `auth-pass mymaster PASSWORD`, the two words before the password mark it.
                 Some(word) if preceding == "auth-pass" => format!("{preceding} {word}"),
                 Some(word) => word.to_owned(),
                 None => String::new(),
             };
             redacted.push(self.json_after(&preceding, item));
-            preceding = preceding_next;
+            preceding = before_next_item;
         }
         Value::Array(redacted)
     }
 
     fn json_object(&self, preceding: &str, fields: Map<String, Value>) -> Value {
-        // An environment variable of a container has its name beside its value.
+        // In `{name: REDIS_PASSWORD, value: redis}`, it is the name that marks the value as a
+        // password.
         let variable = fields.get("name").and_then(Value::as_str).unwrap_or(preceding).to_owned();
 
         let mut redacted = Map::new();
@@ -236,7 +248,8 @@ impl KnownSecrets {
             search.secret_values.iter().flat_map(|value| secrets_in(value)).collect();
         for password in search.passwords() {
             self.pieces.extend(value::pieces(&password.value).map(Vec::from));
-            // Kubernetes and Compose read `$$` as `$`.
+            // A program may print the password as it received it. Kubernetes and Compose read `$$`
+            // as `$`, and `%40` in a URL means `@`.
             secrets.extend([
                 password.value.replace("$$", "$").into(),
                 percent_decoded(&password.value),
@@ -263,7 +276,8 @@ impl KnownSecrets {
             let mut from = 0;
             while let Some(secret) = pattern.find_at(bytes, from) {
                 spans.push(secret.range());
-                // Go on inside the match, because another secret may begin there.
+                // Go on inside the match, because another secret may begin there. Of a very long
+                // match, only the last part is searched again.
                 from = secret.end().saturating_sub(LONG_SECRET_LENGTH).max(secret.start() + 1);
             }
         }
@@ -280,7 +294,8 @@ impl KnownSecrets {
     }
 }
 
-/// Replaces each run of overlapping spans, except within a name.
+/// Replaces the spans by [`REDACTED`], once for spans that overlap. A span within a known name
+/// stays, as the password `shop` does in `shop-web`.
 fn replace_spans<'b>(
     bytes: &'b [u8],
     mut spans: Vec<Range<usize>>,
@@ -305,7 +320,11 @@ fn replace_spans<'b>(
     Cow::Owned(redacted)
 }
 
-/// Returns the secret parts of a Secret's value. A URL without a login has only its tokens.
+/// Returns the secrets in one value of a Kubernetes Secret. That is usually the whole value.
+///
+/// For a URL with a login, such as `redis://:password@host`, it is the URL and also the password
+/// alone. A URL without a login is not secret, except for tokens in it, as in the address of a
+/// webhook.
 fn secrets_in(value: &[u8]) -> Vec<Vec<u8>> {
     let Ok(text) = std::str::from_utf8(value) else { return vec![value.to_vec()] };
     let text = text.trim();
@@ -353,30 +372,33 @@ fn byte_expression(text: &str, is_unicode: bool) -> Regex {
 
 /// One pattern for all secrets in all their forms, and another one for ordinary words.
 fn patterns(known: &KnownSecrets) -> Patterns {
-    let mut forms: BTreeSet<Vec<u8>> = BTreeSet::new();
-    let mut words: BTreeSet<Vec<u8>> =
-        known.pieces.iter().filter(|piece| !known.ordinary.is_ordinary(piece)).cloned().collect();
-    let (ordinary, secrets): (Vec<_>, Vec<_>) =
+    let (ordinary_secrets, other_secrets): (Vec<_>, Vec<_>) =
         known.secrets.iter().partition(|secret| known.ordinary.is_ordinary(secret));
 
-    for secret in secrets {
+    let mut found_anywhere: BTreeSet<Vec<u8>> = BTreeSet::new();
+    let mut found_as_words: BTreeSet<Vec<u8>> =
+        known.pieces.iter().filter(|piece| !known.ordinary.is_ordinary(piece)).cloned().collect();
+    for secret in other_secrets {
         if secret.len() < SHORT_SECRET_LENGTH {
-            words.insert(secret.clone());
-            words.insert(alphabets::STANDARD.encode(secret).into_bytes());
+            found_as_words.insert(secret.clone());
+            found_as_words.insert(alphabets::STANDARD.encode(secret).into_bytes());
         } else {
-            forms.insert(secret.clone());
-            forms.extend(encodings(secret));
+            found_anywhere.insert(secret.clone());
+            found_anywhere.extend(encodings(secret));
         }
     }
-    words.extend(ordinary.iter().map(|word| alphabets::STANDARD.encode(word).into_bytes()));
+    // `redis` is an ordinary word, but its base64 form `cmVkaXM=` is not.
+    found_as_words
+        .extend(ordinary_secrets.iter().map(|word| alphabets::STANDARD.encode(word).into_bytes()));
 
-    let alternatives = ordinary.iter().map(|word| literal(word)).collect::<Vec<_>>().join("|");
+    let alternatives =
+        ordinary_secrets.iter().map(|word| literal(word)).collect::<Vec<_>>().join("|");
     let ordinary = if alternatives.is_empty() {
         None
     } else {
         Some(compiled(&known.ordinary.pattern_as_passwords(&alternatives)))
     };
-    Patterns { secrets: SecretForms::new(forms, words), ordinary }
+    Patterns { secrets: SecretForms::new(found_anywhere, found_as_words), ordinary }
 }
 
 /// Compiles a pattern of literals. Only a size limit can make that fail. The result then matches
@@ -430,15 +452,16 @@ fn base64_encodings(secret: &[u8]) -> Vec<Vec<u8>> {
     for engine in [&alphabets::STANDARD, &alphabets::URL_SAFE] {
         forms.push(engine.encode(secret).into_bytes());
 
-        // Inside a longer text the secret begins at one of three bytes of a base64 group. The
-        // outer characters also depend on the neighbouring bytes, so they are left out.
-        for (shift, mixed_characters) in [(0, 0), (1, 2), (2, 3)] {
-            let mut shifted: Vec<u8> = vec![0; shift];
+        // Base64 encodes three bytes at a time, so the result depends on whether 0, 1 or 2 bytes of
+        // the group precede the secret. Encode it after that many zero bytes, and leave out the
+        // characters at both ends that depend on its neighbours.
+        for (preceding_bytes, skipped_characters) in [(0, 0), (1, 2), (2, 3)] {
+            let mut shifted: Vec<u8> = vec![0; preceding_bytes];
             shifted.extend_from_slice(secret);
             let encoded = engine.encode(&shifted);
             // A base64 character holds 6 bits.
             let whole_characters = shifted.len() * 8 / 6;
-            let inner = &encoded[mixed_characters..whole_characters];
+            let inner = &encoded[skipped_characters..whole_characters];
             if inner.len() >= SHORT_SECRET_LENGTH {
                 forms.push(inner.as_bytes().to_vec());
             }

@@ -23,9 +23,9 @@ pub(crate) const CREDENTIALS: &[SecretKind] = &[Password, Auth, Secret, Token];
 /// The words for one kind of secret. Each also counts at the end of a longer word: `PGPASSWORD`.
 struct Vocabulary {
     kind: SecretKind,
-    /// The common words, which also go into search patterns.
+    /// The common words. Other modules also build regular expressions from these.
     usual: &'static [&'static str],
-    /// Further words, which only count when a name is classified.
+    /// Further words, which count in a name but are left out of those expressions.
     rare: &'static [&'static str],
 }
 
@@ -61,7 +61,7 @@ const WORDS: [Vocabulary; 5] = [
 ];
 /// Words that end like one of [`WORDS`], but name no secret.
 const LOOKALIKES: &str = "askpass bypass compass noauth nopass oauth oldpwd valkey";
-/// Parts that mention a secret anywhere in a word: `passwordfile`.
+/// Strings that mention a secret at any position in a word, as `passw` does in `passwordfile`.
 const PARTS: [(SecretKind, &str); 4] =
     [(Password, "passw"), (Auth, "authenticat"), (Auth, "oauth"), (Secret, "secret")];
 
@@ -134,6 +134,8 @@ fn word_mentions(word: &str, kinds: &[SecretKind]) -> bool {
 pub(crate) fn names_secret_of_kind(name: &str, kinds: &[SecretKind]) -> bool {
     match confidence(name) {
         Confidence::None => false,
+        // A weak name with `auth`, such as `tls-auth-clients`, is a setting of the login and holds
+        // no secret.
         Confidence::Weak => kinds.iter().any(|kind| *kind != Auth && mentions(name, &[*kind])),
         Confidence::Strong => mentions(name, kinds),
     }
@@ -143,23 +145,28 @@ pub(crate) fn names_secret_of_kind(name: &str, kinds: &[SecretKind]) -> bool {
 /// for the field above.
 pub(crate) fn may_hold_secret(field: &str, parent_may_hold: bool) -> bool {
     let field_in_lower_case = field.to_ascii_lowercase();
-    // `existingSecret` and `secretName` only name a Secret, and `auth` groups all settings of a
-    // login.
+    // `existingSecret` and `secretName` only name a Secret.
     let is_reference =
         field_in_lower_case.starts_with("existing") || field_in_lower_case.ends_with("name");
     if is_reference {
         return false;
     }
-    parent_may_hold || (field != "auth" && mentions(field, ALL_SECRET_KINDS))
+    // `auth` groups all settings of a login, such as the user name, so it does not mark them all as
+    // secret.
+    let names_secret = field != "auth" && mentions(field, ALL_SECRET_KINDS);
+    parent_may_hold || names_secret
 }
 
 /// Whether a field only resembles the name of a secret, which is enough to hide its value:
 /// `passhash`, `existingPassword`.
 pub(crate) fn resembles_secret_name(field: &str) -> bool {
     let lower = field.to_ascii_lowercase();
-    let is_reference = has_descriptive_suffix(field)
-        || (lower.starts_with("existing") && !mentions(field, &[Password]));
-    !is_reference && !is_listed(LOOKALIKES, &lower) && STEMS.iter().any(|stem| lower.contains(stem))
+    // `existingSecret` only names a Secret, but `existingPassword` may hold the password itself.
+    let names_existing_object = lower.starts_with("existing") && !mentions(field, &[Password]);
+    if names_existing_object || has_descriptive_suffix(field) || is_listed(LOOKALIKES, &lower) {
+        return false;
+    }
+    STEMS.iter().any(|stem| lower.contains(stem))
 }
 
 /// Whether the last word of a name shows that its value is not itself a secret, as in
@@ -176,29 +183,32 @@ pub(super) fn confidence(name: &str) -> Confidence {
     }
 
     let mut words = words(name);
-    // Variables such as `API_KEYS` hold several. Fields such as `imagePullSecrets` hold names.
+    // A variable such as `API_KEYS` holds several secrets, so it is read as `API_KEY`. A field such
+    // as `imagePullSecrets` holds only names, so its plural stays and matches no word.
     let is_variable = name.contains('_') && !name.contains(char::is_lowercase);
     if is_variable
         && let Some(last) = words.last_mut()
         && is_listed("keys secrets", last)
     {
-        // Make the word singular.
         last.pop();
     }
     let (Some(first), Some(last)) = (words.first(), words.last()) else { return Confidence::None };
 
     let has_secret_word = words.iter().any(|word| kind(word).is_some());
-    if !has_secret_word || is_listed("key proxy_pass", name) || is_listed(SWITCH_PREFIXES, first) {
+    // A plain `key` names an entry, as in `secretKeyRef`. nginx's `proxy_pass` holds an address.
+    let is_known_exception = is_listed("key proxy_pass", name);
+    if !has_secret_word || is_known_exception || is_listed(SWITCH_PREFIXES, first) {
         return Confidence::None;
     }
 
     if is_listed(DESCRIPTIVE_SUFFIXES, last) {
-        // `DB_PASSWORD_APP_USER` and `VAULT_SECRET_ID` may hold either.
+        // `DB_PASSWORD_APP_USER` and `VAULT_SECRET_ID` may hold a secret in spite of their endings.
         let is_ambiguous = is_variable && is_listed("header id server service user", last);
         return if is_ambiguous { Confidence::Weak } else { Confidence::None };
     }
 
     let is_credential = matches!(kind(last), Some(Auth | Secret | Token));
+    // `passwordKey` usually names the entry of a Secret that holds the password.
     let is_password = last != "key" && words.iter().any(|word| kind(word) == Some(Password));
     if is_credential_key(&words.concat()) || is_credential || is_password {
         Confidence::Strong

@@ -35,9 +35,11 @@ const USUAL_ROOT_FOLDERS: &str = "api app bitnami certs conf config data dev etc
 /// The words that the manifests also use for something other than a secret.
 #[derive(Debug, Default)]
 pub(super) struct OrdinaryWords {
-    /// Keys and names of the manifests.
+    /// Every key of the manifests, and the value of every field such as `name`, `secretName` or
+    /// `namespace`.
     used: HashSet<String>,
-    /// The names of objects, files and folders.
+    /// The names of objects, files and folders that reports print. No part of such a name is
+    /// redacted.
     names: HashSet<Vec<u8>>,
     /// The images of the manifests. Redacting a part of a well-known image name would reveal the
     /// secret.
@@ -69,12 +71,16 @@ impl OrdinaryWords {
     }
 
     /// Whether a span is a part of a longer known name, as `shop` is of `shop-web` and `shop.yaml`.
-    /// The text may go on after the known name, as the name of a pod does.
+    /// The text may go on after the known name, as in the pod name `shop-web-0`.
     pub(super) fn is_within_name(&self, text: &[u8], span: &Range<usize>) -> bool {
-        let start = span.start - name_length(text[..span.start].iter().rev());
-        let last_end = span.end + name_length(text[span.end..].iter());
-        (span.end..=last_end)
-            .any(|end| end - start > span.len() && self.names.contains(&text[start..end]))
+        // Widen the span in both directions, over the characters that a name can have.
+        let word_start = span.start - name_length(text[..span.start].iter().rev());
+        let word_end = span.end + name_length(text[span.end..].iter());
+
+        (span.end..=word_end).any(|name_end| {
+            let name = &text[word_start..name_end];
+            name.len() > span.len() && self.names.contains(name)
+        })
     }
 
     /// Learns a name that holds a password.
@@ -84,7 +90,8 @@ impl OrdinaryWords {
         }
     }
 
-    /// Learns those of `secrets` as ordinary words that `other` takes for ordinary words.
+    /// Copies a judgement from `other`: each of `secrets` that is ordinary there becomes ordinary
+    /// here.
     pub(super) fn learn_from<'s>(
         &mut self,
         other: &Self,
@@ -115,28 +122,37 @@ impl OrdinaryWords {
     /// Returns a pattern that matches `words` only where they are passwords: after a key, after an
     /// option or in a URL. `words` are alternatives (`a|b`). Each capture group holds the word.
     pub(super) fn pattern_as_passwords(&self, words: &str) -> String {
-        let keys: String =
+        // The name of a password: a learnt key, or any name that ends in a word such as `password`
+        // or `token`.
+        let learnt_keys: String =
             self.password_keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
-        let name =
-            format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:{}))", usual_words(CREDENTIALS).join("|"));
-        // A key with its assignment, in YAML, JSON, XML, source code, `sed` or a Dockerfile.
+        let name = format!(
+            r"\b{{start-half}}(?:{learnt_keys}[-\w.]*(?:{}))",
+            usual_words(CREDENTIALS).join("|")
+        );
+        // Such a name with the syntax that leads to its value: `password: `, `"password":"`,
+        // `<password>`, `password = "`, `s/PASSWORD/`, `("password", "` or `ENV PASSWORD `.
         let key = format!(
             r#"{name}(?:[\\"'\[\]]*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|(?:{ASSIGNS}|\(|["'] value=)["'`]|{XML_VALUE})(?:<!\[CDATA\[)?|\bs/{name}/|\(["']{name}["'], *["']|ENV {name} +"#
         );
 
         // Arguments may stand in a list, each in quotes or on a line of its own.
-        let between = r#"[\\"',=\s-]+"#;
+        let gap = r#"[\\"',=\s-]+"#;
+        // The misspelt directives that the manifests have, such as `requirepas`.
         let misspelt: String = self
             .password_keys
             .iter()
             .filter(|key| is_misspelt(key))
             .flat_map(|key| [regex::escape(key), "|".into()])
             .collect();
-        // A directive, option or command that takes a password.
+        // A directive, option or command that takes a password: `requirepass`, `AUTH`,
+        // `redis-cli -a`. The last five alternatives are `>` in an ACL rule, `mysql -p`,
+        // `curl -u user:`, `default "` in a template, and `:port:database:` in an address.
         let option = format!(
-            r#"(?:{misspelt}requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:|[{{|(=-] *default \\?"|:\d+:\d+:"#
+            r#"(?:{misspelt}requirepass|masterauth|primaryauth|auth-pass{gap}[-\w.]+|\bauth(?:{gap}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){gap}|(?:^|[\s"'])>|\s-p|\s-u \w+:|[{{|(=-] *default \\?"|:\d+:\d+:"#
         );
 
+        // The word follows a key or an option, or stands before the `@` of a URL.
         format!(r"(?i)(?:{key}|{option})({words})\b{{end-half}}|(?::|://)({words})@")
     }
 }
@@ -149,6 +165,8 @@ fn name_length<'t>(bytes: impl Iterator<Item = &'t u8>) -> usize {
         .count()
 }
 
+/// Whether the word is a path such as `/data` or `/etc/redis`. One with digits may be a generated
+/// password.
 fn is_usual_path(word: &str) -> bool {
     let Some(path) = word.strip_prefix('/') else { return false };
     path.split('/').next().is_some_and(|root| is_listed(USUAL_ROOT_FOLDERS, root))
@@ -179,6 +197,7 @@ fn collect<'v>(value: &'v Value, words: &mut Vec<&'v str>, images: &mut BTreeSet
     }
 }
 
+/// Whether the key is `namespace`, or ends in `name` as `secretName` does.
 fn is_name_field(key: &str) -> bool {
     let ending = key.as_bytes().last_chunk::<4>();
     ending.is_some_and(|ending| ending.eq_ignore_ascii_case(b"name")) || key == "namespace"

@@ -16,7 +16,8 @@ use super::{
 use regex::{Regex, bytes};
 use std::sync::{LazyLock, OnceLock};
 
-/// The separator between two arguments: on a command line, or in a list of JSON or YAML.
+/// The separator between two arguments: on a command line, or in a list of JSON or YAML. The
+/// patterns below abbreviate it as `~`.
 const GAP: &str = r#"(?:["']?[ \t]*\r?\n\s*- +|[ \t]+(?:\\\r?\n\s*)?|\\?["']?,\s*)"#;
 /// Redis and Sentinel directives, up to their password. `~` stands for a [`GAP`].
 const DIRECTIVE: &str = r"(?:requirepass|masterauth|primaryauth|tls-[-a-z]+-pass|(?:sentinel~)?(?:sentinel-pass|auth-pass~(?:\{\{.*?\}\}|[^\s,])+))~";
@@ -43,21 +44,23 @@ pub(super) const XML_VALUE: &str = r#"(?:["'][^<>\n]*|</[-\w]*name)>\s*(?:<[-\w]
 /// The text of an XML element.
 const XML_TEXT: &str = r"(?P<value><!\[cdata\[.*?\]\]>|[^<\s][^<\n]*?)\s*</";
 
-/// Where the value ends that follows a match, and how likely it is a password.
+/// How far the value after a pattern's match reaches, and how likely it is a password.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ValueForm {
-    /// The next word is the value.
+    /// The next word is the value: `redis-cli -a sesame ping`.
     Argument,
-    /// The words up to the next option are the value.
+    /// The words up to the next option are the value: `--requirepass open sesame --port 1`.
     Directive,
-    /// Like `Directive`, unless a sentence follows: `# requirepass is not set`.
+    /// The words up to the next option are the value, as in `requirepass open sesame`. But they may
+    /// also be prose, as in `# requirepass is not set`.
     Setting,
-    /// The next word may be anything: `tee -a log`.
+    /// The next word may be a password or anything else: `-a` also occurs in `tee -a log`.
     Ambiguous,
 }
 
-/// The cues of a pattern. Every match contains one of them, after it is normalised by [`folded`]. A
-/// cue that begins with `\b` must be at the start of a word.
+/// Substrings that show cheaply whether a pattern can match: every match contains one of them. They
+/// are compared with the text in lower case and with 0 for every digit. A cue that begins with `\b`
+/// must be at the start of a word.
 type Cues = &'static [&'static str];
 
 /// A regular expression for the text that precedes a password.
@@ -67,7 +70,9 @@ type Cues = &'static [&'static str];
 struct PasswordPattern {
     form: ValueForm,
     cues: Cues,
+    /// The regular expression, with `~` for each [`GAP`].
     source: String,
+    /// The compiled form for ASCII text, which is faster to build.
     ascii_regex: OnceLock<bytes::Regex>,
     unicode_regex: OnceLock<bytes::Regex>,
 }
@@ -98,8 +103,10 @@ impl PasswordPattern {
             return byte_expression(&pattern, is_unicode);
         }
 
-        // The regex compiler expands small classes to find literals, which the cues have found
-        // already. Bytes that never occur in ASCII text make the classes too large for that.
+        // This only saves compile time. The regex compiler expands a small class such as `[ \t]`
+        // into all its strings, to build a quick first search. The cues do that job already. Adding
+        // bytes that ASCII text never has makes the classes too large to expand, and changes no
+        // match.
         let widened = pattern.replace(r"\s", r"[\s\x80-\xff]").replace(r"[ \t]", r"[ \t\x80-\xff]");
         byte_expression(&widened, is_unicode)
     }
@@ -110,10 +117,10 @@ fn folded(text: &str) -> String {
     text.to_ascii_lowercase().replace(|letter: char| letter.is_ascii_digit(), "0")
 }
 
-fn has_cue(folded: &str, cues: Cues) -> bool {
+fn has_cue(cue_text: &str, cues: Cues) -> bool {
     cues.iter().any(|cue| match cue.strip_prefix(r"\b") {
-        Some(prefix) => has_word_starting_with(folded, prefix),
-        None => folded.contains(cue),
+        Some(prefix) => has_word_starting_with(cue_text, prefix),
+        None => cue_text.contains(cue),
     })
 }
 
@@ -127,8 +134,8 @@ fn has_word_starting_with(text: &str, prefix: &str) -> bool {
 /// If a pattern has a group `name`, that name decides whether the value is a password. If it has a
 /// group `value`, that group is the value.
 static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
-    // Only names that suggest a secret match. The string after any other name must stay
-    // unconsumed, because it may itself be source code.
+    // This matches only names that suggest a secret. Otherwise, in `script = "password = 'x'"`, the
+    // match for `script` would consume the whole string and hide the password in it.
     let name = format!(r"(?P<name>[-\w.]*(?:{})[-\w.]*)", STEMS.join("|"));
     let patterns: [(ValueForm, Cues, &str); _] = [
         // Directives of Redis and Sentinel.
@@ -247,7 +254,9 @@ static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
             r#"(?:^[ \t]*(?:- *)?|[#{,] *|["'])(?P<name>[a-z_][-\w.]*)(?:\\?["']: *|:[ \t]+(?:[|>]-?\r?\n\s*)?)"#,
         ),
         (ValueForm::Ambiguous, &[": "], r"(?P<name>[a-z_][-\w.]*): +"),
-        // `label:host:port:database:password`. The host is no part of a time or of an IPv6 address.
+        // `label:host:port:database:password`, as in `live:redis:6379:0:sesame`. The part before
+        // the port needs a character that is no hex digit, so that times and IPv6 addresses do not
+        // match.
         (
             ValueForm::Argument,
             &["0:0", "}:0"],
@@ -274,7 +283,7 @@ static LONG_WORD: LazyLock<Regex> =
 /// A directive of Sentinel and the name of its master, up to its value.
 static SENTINEL_DIRECTIVE: LazyLock<Regex> =
     LazyLock::new(|| expression(&format!(r"sentinel ([-A-Z_a-z]{{7,11}} \S+){GAP}")));
-/// A user and its rules, or a line with rules alone.
+/// A line that may hold Redis ACL rules: one with `user`, or one with a rule such as `+@all`.
 static ACL: LazyLock<Regex> = LazyLock::new(|| {
     expression(&format!(
         r"(?im)(?:^.*?user{GAP}(?:\\\r?\n|\n\s*- |.)*|^.*(?:\+@[a-z]|~\*|(?-u:\b)on >).*)"
@@ -286,6 +295,8 @@ static ACL_RULE: LazyLock<Regex> = LazyLock::new(|| {
         r#"(?i)(?:set|--|^[-\s]*|["'=]|[#:] ?)user[\s"',]|[\s"'=](?:on|off|allkeys|[+~]\S+)(?:[\s"',]|$)"#,
     )
 });
+/// An ACL rule that adds or removes a password (`>password`, `<password`) or its hash (`#hash`,
+/// `!hash`).
 static ACL_PASSWORD: LazyLock<Regex> =
     LazyLock::new(|| expression(r#"[\s,](?P<value>(?:\\?["'])*(?:\\?[<>]\S|[#!][0-9a-f]{64}))"#));
 /// A redirection of the shell or a placeholder, with the two characters before it.
@@ -329,11 +340,11 @@ pub(super) struct PossiblePassword {
 pub(super) fn candidates(arguments: &[&str]) -> Vec<PossiblePassword> {
     let command = JoinedArguments::new(arguments);
     let text = command.text.as_str();
-    let folded = folded(text);
+    let cue_text = folded(text);
 
-    let mut candidates = command.pattern_candidates(&folded);
+    let mut candidates = command.pattern_candidates(&cue_text);
     candidates.extend(command.misspelt_directive_candidates());
-    if has_cue(&folded, &["user", "+@", "~*", "on >"]) {
+    if has_cue(&cue_text, &["user", "+@", "~*", "on >"]) {
         candidates.extend(
             command.acl_passwords().iter().map(|password| PossiblePassword::strong(password)),
         );
@@ -341,7 +352,7 @@ pub(super) fn candidates(arguments: &[&str]) -> Vec<PossiblePassword> {
     for argument in arguments {
         candidates.extend(login_passwords(argument).into_iter().map(PossiblePassword::strong));
     }
-    if has_cue(&folded, &["private key"]) {
+    if has_cue(&cue_text, &["private key"]) {
         for key in PRIVATE_KEY.captures_iter(text) {
             let body = key[1].replace("\\n", " ");
             candidates.extend(body.split_whitespace().map(PossiblePassword::strong));
@@ -381,7 +392,8 @@ impl<'a> JoinedArguments<'a> {
         Self { arguments, text: arguments.join(" "), starts }
     }
 
-    /// Returns the possible readings of the value that begins at `offset` of the text.
+    /// Returns the readings of the value that begins at `offset` of the text. These are the strings
+    /// that different programs would take it for, with the whole value first.
     fn readings_at(&self, offset: usize, reach: ValueReach) -> Vec<String> {
         match self.starts.binary_search(&offset) {
             Ok(index) => self.readings_of_argument(index, reach),
@@ -395,6 +407,8 @@ impl<'a> JoinedArguments<'a> {
     fn readings_of_argument(&self, index: usize, reach: ValueReach) -> Vec<String> {
         let first = self.arguments[index];
         let rest = &self.arguments[index + 1..];
+        // In `[--requirepass, open, sesame]`, `sesame` continues the password. A substitution such
+        // as `$(PASSWORD)` is complete by itself.
         let continuation_count =
             rest.iter().take_while(|next| is_literal(first) && reach.includes(next)).count();
         vec![
@@ -404,11 +418,12 @@ impl<'a> JoinedArguments<'a> {
         ]
     }
 
-    /// Returns the values that [`PATTERNS`] find. `folded` is the [`folded`] text.
-    fn pattern_candidates(&self, folded: &str) -> Vec<PossiblePassword> {
+    /// Returns the values that [`PATTERNS`] find. `cue_text` is the text as it is normalised for
+    /// the search for cues.
+    fn pattern_candidates(&self, cue_text: &str) -> Vec<PossiblePassword> {
         let lowercase = self.text.to_ascii_lowercase();
         let mut candidates = Vec::new();
-        for pattern in PATTERNS.iter().filter(|pattern| has_cue(folded, pattern.cues)) {
+        for pattern in PATTERNS.iter().filter(|pattern| has_cue(cue_text, pattern.cues)) {
             let needs_unicode = !self.text.is_ascii();
             let regex = pattern.regex(needs_unicode);
             let haystack = if pattern.needs_case() { &self.text } else { &lowercase };
@@ -428,6 +443,8 @@ impl<'a> JoinedArguments<'a> {
         let text = self.text.as_str();
         let matched = groups.get_match();
         let name = groups.name("name").map(|group| &text[group.range()]).unwrap_or_default();
+        // A pattern without a name, such as the one for `--requirepass`, matches only before a
+        // password.
         let name_confidence = if name.is_empty() { Confidence::Strong } else { confidence(name) };
         let sentence_follows =
             form == ValueForm::Setting && is_sentence(line_from(text, matched.end()));
@@ -442,6 +459,8 @@ impl<'a> JoinedArguments<'a> {
         };
 
         let mut candidates = Vec::new();
+        // Plain words are prose in `# requirepass is not set`. They are a passphrase in
+        // `requirepass open sesame`, and in `echo "requirepass open sesame" >> redis.conf`.
         if sentence_follows {
             let is_comment_or_message = text[matched.range()].contains(['#', '"', '\'']);
             let is_appended_to_file = line_from(text, matched.end()).contains(" >>");
@@ -451,8 +470,10 @@ impl<'a> JoinedArguments<'a> {
                 candidates.push(PossiblePassword::new(name, whole, name_confidence));
             }
         }
+        // A doubtful value is at most weak, so it is redacted only if it looks generated.
+        let is_doubtful = sentence_follows || form == ValueForm::Ambiguous;
         for value in &values {
-            if sentence_follows || form == ValueForm::Ambiguous {
+            if is_doubtful {
                 candidates.push(PossiblePassword::new(
                     "",
                     value,
@@ -470,9 +491,11 @@ impl<'a> JoinedArguments<'a> {
         let text = self.text.as_str();
         let mut candidates = Vec::new();
         for (name, value_start) in misspelt_directives(text) {
-            let before = text[..value_start].rsplit('\n').next().unwrap_or_default();
-            let is_setting = before.trim_start().starts_with(name)
-                || before.contains(&format!("--{name}"))
+            let line_before_value = text[..value_start].rsplit('\n').next().unwrap_or_default();
+            // `requirepas x` at the start of a line and `--requirepas x` are settings. Elsewhere, a
+            // similar word with prose after it may be part of a sentence.
+            let is_setting = line_before_value.trim_start().starts_with(name)
+                || line_before_value.contains(&format!("--{name}"))
                 || !is_sentence(line_from(text, value_start));
             let confidence = if is_setting { Confidence::Strong } else { Confidence::Weak };
 
@@ -531,6 +554,8 @@ fn login_password<'t>(line: &'t str, login: &regex::Captures<'_>) -> Option<&'t 
     let up_to_next_url = line_from(line, matched.end()).split("://").next()?;
     let password = BEFORE_HOST.captures(up_to_next_url)?.get(1)?.as_str();
 
+    // Without a scheme, any `word:` matches. That is no login if `//` follows, as in `http://a@b`,
+    // or if several words follow, as in `contact: write to a@b`.
     let has_scheme = login.name("scheme").is_some();
     let is_word_or_template = !password.contains(' ') || password.starts_with("{{");
     let looks_like_login = has_scheme || (!password.starts_with("//") && is_word_or_template);
@@ -540,7 +565,8 @@ fn login_password<'t>(line: &'t str, login: &regex::Captures<'_>) -> Option<&'t 
     Some(password)
 }
 
-/// Returns each misspelt password directive, and the offset of its value.
+/// Returns each misspelt password directive, such as `requirepas` or `authpass mymaster`, and the
+/// offset of its value.
 fn misspelt_directives(text: &str) -> Vec<(&str, usize)> {
     let mut patterns: Vec<&Regex> = Vec::new();
     if has_misspelt_word(text) {
@@ -561,7 +587,8 @@ fn misspelt_directives(text: &str) -> Vec<(&str, usize)> {
     directives
 }
 
-/// Whether a word, or its rest after a hyphen, is close to one of [`OFTEN_MISSPELT`].
+/// Whether the text has a word that is close to one of [`OFTEN_MISSPELT`]. The rest of a word after
+/// a hyphen counts too, as in `--mastrauth`.
 fn has_misspelt_word(text: &str) -> bool {
     let is_separator = |letter: char| !letter.is_ascii_alphabetic() && !matches!(letter, '-' | '_');
     let is_typo = |word: &str| !word.starts_with('-') && is_near(word, &OFTEN_MISSPELT);
@@ -593,7 +620,8 @@ fn is_typo_of(word: &str, name: &str) -> bool {
         return false;
     }
 
-    // Each letter that the name lacks takes an edit.
+    // This is a quick test before the costly one. Each letter that the name lacks takes an edit, so
+    // more such letters than edits rule out a typo.
     let mut foreign_letters =
         word.chars().filter(|letter| !name.contains(letter.to_ascii_lowercase()));
     if foreign_letters.nth(MAX_EDITS).is_some() {

@@ -74,11 +74,12 @@ static FILE_OR_ADDRESS: LazyLock<Regex> =
 /// Which words after its first one belong to a value without quotes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ValueReach {
-    /// Only those that look generated: `-a password ping`.
+    /// The value is one word: `-a password ping`. Further words belong to it only if they look
+    /// generated.
     Word,
-    /// All up to the next option or field: `--requirepass two words --port 1`.
+    /// All words up to the next option or field belong to it: `--requirepass two words --port 1`.
     Argument,
-    /// All up to the end of the line or string: `password: two words`.
+    /// All words up to the end of the line or string belong to it: `password: two words`.
     Line,
 }
 
@@ -105,29 +106,34 @@ pub(super) fn line_from(text: &str, start: usize) -> &str {
 }
 
 /// Returns the readings of the value at `start`: first the whole value as it is written, then the
-/// forms in which programs may read it. The text before the value can override `reach`.
-pub(super) fn readings(text: &str, start: usize, reach: ValueReach) -> Vec<String> {
-    let (enclosing_quotes, key) = open_quotes(line_before(text, start));
-    let is_field = FIELD_KEY.is_match(key);
+/// forms in which programs may read it.
+///
+/// `default_reach` applies unless the text before the value shows how far it reaches. For example,
+/// a value after `password: ` at the start of a line fills that line.
+pub(super) fn readings(text: &str, start: usize, default_reach: ValueReach) -> Vec<String> {
+    let (enclosing_quotes, text_before) = open_quotes(line_before(text, start));
+    let is_field = FIELD_KEY.is_match(text_before);
     let mut line = line_from(text, start);
     if is_field {
         line = up_to_next_field(line);
     }
 
-    let first = ValueWord::at(line, 0, &enclosing_quotes);
-    let first_as_written = &line[..first.text_end];
-    let reach = if stands_alone(first_as_written, key) {
+    let first_word = ValueWord::at(line, 0, &enclosing_quotes);
+    let first_as_written = &line[..first_word.text_end];
+    let reach = if stands_alone(first_as_written, text_before) {
         ValueReach::Word
-    } else if ONLY_KEY.is_match(key) {
+    } else if ONLY_KEY.is_match(text_before) {
         ValueReach::Line
-    } else if is_field || key.ends_with(": ") {
+    } else if is_field || text_before.ends_with(": ") {
         ValueReach::Argument
     } else {
-        reach
+        default_reach
     };
 
-    let last = last_word(line, first, &enclosing_quotes, key, reach);
-    let end = if reach == ValueReach::Line { last.end } else { last.text_end };
+    let final_word = last_word(line, first_word, &enclosing_quotes, text_before, reach);
+    // A value that fills its line keeps a final `)` or `;`, as in `DB_PASSWORD=sesame)`. Elsewhere
+    // such a character is syntax.
+    let end = if reach == ValueReach::Line { final_word.end } else { final_word.text_end };
 
     let mut readings = vec![without_quotes(&line[..end]).to_owned()];
     readings.extend(first_word_readings(line, first_as_written));
@@ -143,6 +149,7 @@ fn line_before(text: &str, end: usize) -> &str {
 
 /// Cuts a line where the next field of a connection string begins.
 fn up_to_next_field(line: &str) -> &str {
+    // A quoted value may contain what looks like a field, as in `"a,ssl=b"`, so search after it.
     let after_group = GROUP.find(line).map_or(0, |group| group.end());
     match NEXT_FIELD.find_at(line, after_group) {
         Some(field) => &line[..field.start()],
@@ -151,16 +158,22 @@ fn up_to_next_field(line: &str) -> &str {
 }
 
 /// Whether the first word of a value is all of it, so that plain words after it are something else.
-fn stands_alone(as_written: &str, key: &str) -> bool {
+fn stands_alone(as_written: &str, text_before: &str) -> bool {
     let word = without_quotes(as_written);
     let is_quoted = word.len() < as_written.len();
     if is_quoted || word.starts_with('$') {
         return true;
     }
 
-    // After `AUTH=no` a command follows, and after `password: no` the rest of a passphrase.
-    let may_begin_passphrase = word.starts_with(char::is_alphanumeric) && !key.ends_with('=');
-    !is_literal(word) && !may_begin_passphrase
+    if is_literal(word) {
+        return false;
+    }
+
+    // The word is a switch or a placeholder. In `AUTH=no redis-cli` a command follows it, but in
+    // `password: no way in` it begins a passphrase.
+    let may_begin_passphrase =
+        word.starts_with(char::is_alphanumeric) && !text_before.ends_with('=');
+    !may_begin_passphrase
 }
 
 /// Returns the last word of the value that begins with `first`.
@@ -168,10 +181,12 @@ fn last_word(
     line: &str,
     first: ValueWord,
     enclosing_quotes: &[&str],
-    key: &str,
+    text_before: &str,
     reach: ValueReach,
 ) -> ValueWord {
-    let may_be_command = reach != ValueReach::Line || key.ends_with('=');
+    // In a shell command, `;` or a closing bracket ends the value: `--requirepass x; true`. In a
+    // line such as `password: open; sesame` it does not.
+    let may_be_command = reach != ValueReach::Line || text_before.ends_with('=');
     let mut last = first;
     while !last.ends_string {
         let closers = &line[last.text_end..last.end];
@@ -187,12 +202,13 @@ fn last_word(
     last
 }
 
-/// Returns the first word of a line without quotes, unescaped, and cut at separators.
+/// Returns the readings of a value's first word, which is `as_written` at the start of `line`.
 fn first_word_readings(line: &str, as_written: &str) -> Vec<String> {
     const SHORTEST_PREFIX: usize = 8;
     let word = without_quotes(as_written);
     let mut readings = vec![word.to_owned()];
 
+    // A shell and a JSON parser each remove quotes and backslashes: `a\"b` becomes `a"b`.
     if word.contains(['"', '\'', '\\']) && !ANY_SUBSTITUTION.is_match(word.as_bytes()) {
         if let Some(shell_words) = shlex::split(as_written) {
             readings.push(shell_words.join(" "));
@@ -203,6 +219,8 @@ fn first_word_readings(line: &str, as_written: &str) -> Vec<String> {
         }
     }
 
+    // A program may cut a word without quotes at a separator: `opensesame;true` becomes
+    // `opensesame`.
     if !GROUP.is_match(line) {
         if let Some(field) = NEXT_FIELD.split(word).next() {
             readings.push(field.to_owned());
@@ -216,14 +234,17 @@ fn first_word_readings(line: &str, as_written: &str) -> Vec<String> {
     readings
 }
 
-/// The quotes that are open at the end of a text, and the text after the last of them.
+/// Returns the quotes that are still open at the end of a text, and the text after the last of
+/// them. For `sh -c "echo 'requirepass `, these are `"` and `'`, and the text `requirepass `.
 fn open_quotes(text: &str) -> (Vec<&'static str>, &str) {
+    // Each open quote, with the offset at which its string begins.
     let mut open: Vec<(&str, usize)> = Vec::new();
     for (at, _) in text.match_indices(['"', '\'']) {
         let Some(quote) = QUOTES.into_iter().find(|quote| text[..=at].ends_with(quote)) else {
             continue;
         };
         match open.iter().position(|(other, _)| *other == quote) {
+            // The quote closes its string, and any string that is open inside it.
             Some(depth) => open.truncate(depth),
             // A quote right after a letter or digit is an apostrophe, and opens no string.
             None if text[..at].ends_with(char::is_alphanumeric) => {}
@@ -252,9 +273,10 @@ pub(super) fn without_quotes(word: &str) -> &str {
 struct ValueWord {
     /// The offset in the line at which the word ends.
     end: usize,
-    /// The same offset, but before any trailing [`CLOSERS`].
+    /// The offset at which it ends without trailing syntax ([`CLOSERS`]). In `sesame);` that is
+    /// after `sesame`.
     text_end: usize,
-    /// Whether the string around the word ends with it.
+    /// Whether a string ends with this word, so that no further word can belong to the value.
     ends_string: bool,
 }
 
@@ -270,20 +292,25 @@ impl ValueWord {
 
             let rest = &line[word.end..];
             let after_quote = after_enclosing_quote(rest, enclosing_quotes);
+            // An escaped line break ends the value too: `printf 'requirepass x\nport 1'`.
             let is_line_break = rest.starts_with(r"\r\n")
                 || (!enclosing_quotes.is_empty() && rest.starts_with(r"\n"));
-            if is_line_break || after_quote.is_some_and(|after| AFTER_STRING.is_match(after)) {
+            if is_line_break
+                || after_quote.is_some_and(|following_text| AFTER_STRING.is_match(following_text))
+            {
                 return Self { ends_string: true, ..word };
             }
 
             let may_begin_group = letter.is_ascii_punctuation() && after_quote.is_none();
-            if may_begin_group && let Some(group) = GROUP.find(rest) {
-                let is_first = word.end == 0;
-                let after = &rest[group.end()..];
-                word.end += group.end();
+            if may_begin_group && let Some(quoted_part) = GROUP.find(rest) {
+                let begins_value = word.end == 0;
+                let following_text = &rest[quoted_part.end()..];
+                word.end += quoted_part.end();
                 word.text_end = word.end;
-                if is_first && AFTER_STRING.is_match(after) {
-                    return Self { ends_string: !after.starts_with(' '), ..word };
+                // The whole value is one quoted string, as in `"open sesame","--port"`. More words
+                // can follow it only after a space.
+                if begins_value && AFTER_STRING.is_match(following_text) {
+                    return Self { ends_string: !following_text.starts_with(' '), ..word };
                 }
             } else {
                 // A backslash takes the next character with it.
@@ -298,7 +325,8 @@ impl ValueWord {
     }
 }
 
-/// Returns the rest of a text that begins with one of the `open` quotes. `''` does not count.
+/// If the text begins with one of the `open` quotes, returns the rest after it. `''` does not
+/// count, because that is how YAML writes a quote inside a string.
 fn after_enclosing_quote<'t>(text: &'t str, open: &[&str]) -> Option<&'t str> {
     if text.starts_with("''") {
         return None;
@@ -333,13 +361,16 @@ fn template_defaults(template: &str) -> Vec<String> {
     static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
         expression(r#"\\".*?\\"|"(?:\\.|[^"\\])*"|`[^`]*`|'[^']*'|[$.0-9A-Z_a-z]+|[()|]"#)
     });
-    // The functions that return an argument. Other functions take names and messages.
+    // These functions return an argument, as in `default "sesame"`. The arguments of other
+    // functions are names or messages, as in `include "shop.password"`.
     const RETURN_ARGUMENT: &str =
         "default coalesce ternary or print printf cat quote squote b64enc";
 
     let mut defaults = Vec::new();
-    // Whether the current function returns its arguments, and the same for the enclosing ones.
+    // Whether the current function returns its arguments. A constant outside any function is
+    // returned too.
     let mut is_returned = true;
+    // The same for the function before each open parenthesis.
     let mut enclosing = Vec::new();
     for token in TOKEN.find_iter(template).map(|token| token.as_str()) {
         match token {
@@ -379,6 +410,8 @@ fn accidental_variables(password: &str) -> Vec<&str> {
         return variables;
     }
     for name in VARIABLE.captures_iter(password).filter_map(|groups| groups.get(1)) {
+        // `$s3cret` and `pa$sword` look accidental. `$PASSWORD` and `x$MY_VAR` look like real
+        // variables, whose names are not secret.
         let follows_text = name.start() > 1;
         if has_digits_and_letters(name.as_str()) || (follows_text && !name.as_str().contains('_')) {
             variables.push(name.as_str());
@@ -397,15 +430,18 @@ fn generated_words(text: &str) -> impl Iterator<Item = &str> {
 /// switch such as `yes`.
 pub(super) fn is_literal(value: &str) -> bool {
     let value = value.trim_start_matches(['"', '\'']);
-    if ANY_SUBSTITUTION.find(value.as_bytes()).is_some_and(|substitution| substitution.start() == 0)
-    {
+    let begins_with_substitution = ANY_SUBSTITUTION
+        .find(value.as_bytes())
+        .is_some_and(|substitution| substitution.start() == 0);
+    if begins_with_substitution {
+        // `${PREFIX}sesame` has text of its own, and `${PASSWORD}` has none.
         let mut other_parts = ANY_SUBSTITUTION.split(value.as_bytes()).map(String::from_utf8_lossy);
         return other_parts.any(|part| is_part_of_password(&part));
     }
 
-    !NO_PASSWORD.is_match(value)
-        && !value.contains(REDACTED.trim_end_matches(']'))
-        && !is_switch(value)
+    let is_placeholder =
+        NO_PASSWORD.is_match(value) || value.contains(REDACTED.trim_end_matches(']'));
+    !is_placeholder && !is_switch(value)
 }
 
 /// Whether text next to a substitution belongs to the password. Other text is the rest of a

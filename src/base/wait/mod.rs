@@ -1,7 +1,10 @@
 //! Polls conditions with a timeout, and keeps the last result for the error message.
 //!
-//! No other module sleeps. Each wait is announced to the listener of [`watched()`], so that a
-//! progress display can show what a step is waiting for.
+//! [`Until`] waits for one condition with a fixed timeout. `poll` serves a wait whose condition and
+//! deadline change as it goes on.
+//!
+//! No other module sleeps. Each wait is announced to the listener of [`watched()`] for as long as
+//! its `OpenWaitGuard` lives, so that a progress display can show what a step is waiting for.
 
 mod watched;
 
@@ -92,42 +95,39 @@ impl Until {
         let deadline = start + self.timeout;
         let _wait_guard = OpenWaitGuard::new(&condition, deadline);
 
-        let mut last_state = String::from("nothing, no look came back in time");
-        let mut no_poll_returned = true;
+        let mut last_state = None;
         loop {
             match tokio::time::timeout_at(deadline, observe()).await {
                 Ok(Ok(Look::Ready(value))) => return Ok(value),
-                Ok(Ok(Look::NotYet(state))) => {
-                    last_state = state;
-                    no_poll_returned = false;
-                }
+                Ok(Ok(Look::NotYet(state))) => last_state = Some(state),
                 Ok(Err(error)) => return Err(error),
                 // The deadline passed during the poll.
                 Err(_) => {}
             }
             if Instant::now() >= deadline {
-                return Err(TimedOut {
-                    what: condition,
-                    waited: start.elapsed(),
-                    last: last_state,
-                    blind: no_poll_returned,
-                }
-                .into());
+                let blind = last_state.is_none();
+                let last =
+                    last_state.unwrap_or_else(|| "nothing, no look came back in time".into());
+                return Err(
+                    TimedOut { what: condition, waited: start.elapsed(), last, blind }.into()
+                );
             }
             self.next_poll(deadline).await;
         }
     }
 
-    /// Sleeps until the next poll is due. It is separate from [`Self::met`], which is compiled once
-    /// for each caller.
+    /// Sleeps until the interval has passed or a change arrives. This code is kept out of
+    /// [`Self::met`], because that generic function is compiled once for each caller.
     async fn next_poll(&mut self, deadline: Instant) {
-        let nap = nap(self.every.min(deadline.saturating_duration_since(Instant::now())));
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        let interval_end = nap(self.every.min(time_left));
         match &mut self.changes {
             Some(changes) => tokio::select! {
-                () = nap => {}
+                () = interval_end => {}
+                // A channel without a sender would return at once every time, so stop listening.
                 changed = changes.changed() => if changed.is_err() { self.changes = None },
             },
-            None => nap.await,
+            None => interval_end.await,
         }
     }
 }
@@ -164,36 +164,43 @@ pub(crate) enum Poll<T> {
     Pending(String, Duration),
 }
 
+/// The wait that the progress display was last informed of.
+struct AnnouncedWait {
+    condition: String,
+    /// When the wait for this condition began.
+    since: Instant,
+    deadline: Instant,
+    _guard: OpenWaitGuard,
+}
+
 /// Calls `check` until it is ready. There is no timeout here: `check` gives up by returning an
 /// error. The longer one condition is awaited, the rarer the polls become.
 pub(crate) async fn poll<T, E>(
     shortest_interval: Duration,
     mut check: impl AsyncFnMut() -> Result<Poll<T>, E>,
 ) -> Result<T, E> {
-    const LONGEST: Duration = Duration::from_millis(500);
-    let mut awaited: Option<String> = None;
-    let mut awaited_since = Instant::now();
-    let mut deadline = Instant::now();
-    let mut open_wait = None;
+    const LONGEST_INTERVAL: Duration = Duration::from_millis(500);
+    let mut announced: Option<AnnouncedWait> = None;
     loop {
         let (condition, time_left) = match check().await? {
             Poll::Ready(value) => return Ok(value),
             Poll::Pending(condition, time_left) => (condition, time_left),
         };
 
-        // Report the wait again if its condition has changed or its deadline has moved.
         let now = Instant::now();
-        let is_new = awaited.as_ref() != Some(&condition);
-        if is_new || now + time_left > deadline + LONGEST {
-            deadline = now + time_left;
-            drop(open_wait.replace(OpenWaitGuard::new(&condition, deadline)));
-        }
-        if is_new {
-            awaited = Some(condition);
-            awaited_since = now;
+        let deadline = now + time_left;
+        let same_wait = announced.as_ref().filter(|wait| wait.condition == condition);
+        let since = same_wait.map_or(now, |wait| wait.since);
+
+        // Announce the wait again if its condition is new, or its deadline is now later by more
+        // than one interval.
+        let is_outdated = same_wait.is_none_or(|wait| deadline > wait.deadline + LONGEST_INTERVAL);
+        if is_outdated {
+            let guard = OpenWaitGuard::new(&condition, deadline);
+            announced = Some(AnnouncedWait { condition, since, deadline, _guard: guard });
         }
 
-        let interval = (awaited_since.elapsed() / 5).max(shortest_interval).min(LONGEST);
+        let interval = (since.elapsed() / 5).max(shortest_interval).min(LONGEST_INTERVAL);
         nap(interval).await;
     }
 }

@@ -19,8 +19,9 @@ use std::{
     sync::LazyLock,
 };
 
-/// The file of `$(cat /etc/auth/file)`, or the variable of `$(NAME)`, `${NAME}` and `$NAME`. The
-/// `$x` in `pa$x` is part of a password.
+/// Matches a reference to a value elsewhere. It captures the file name of `$(cat /etc/auth/file)`,
+/// or the variable of `$(NAME)`, `${NAME}` and `$NAME`. It does not match the `$x` in `pa$x`, which
+/// is part of a password.
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
     expression(
         r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|(?:^\\?\$+|\$[({])([A-Z_a-z][0-9A-Z_a-z]*)|\$([A-Z_][0-9A-Z_]{2,})",
@@ -59,7 +60,8 @@ impl PasswordSearch {
     pub(super) fn search_value(&mut self, name: &str, value: &Value) {
         match value {
             Value::String(text) => self.search_field(name, text),
-            // A variable never refers to a number in JSON.
+            // `password: 12345` counts. A number under any other name is skipped, because a
+            // variable such as `$(NAME)` never refers to a number in JSON.
             Value::Number(number) if confidence(name) > Confidence::None => {
                 self.add_candidate(name, &number.to_string());
             }
@@ -75,10 +77,12 @@ impl PasswordSearch {
     }
 
     fn search_object(&mut self, name: &str, fields: &Map<String, Value>) {
-        // A variable or an HTTP header has its name beside its value.
+        // In `{name: DB_PASSWORD, value: x}`, as in `env` or an HTTP header, the field `name` says
+        // what the value is.
         let variable = field_or_null(fields, "name").as_str().unwrap_or(name);
         if let Some(key) = field_or_null(fields, "valueFrom")["configMapKeyRef"]["key"].as_str() {
-            // Write the reference as a shell would, so that `follow_references` finds the key.
+            // The value is the entry `key` of a ConfigMap. Record it as if it were a file of that
+            // name, which is a form that `follow_references` resolves.
             self.add_candidate(variable, &format!("$(cat /{key})"));
         }
 
@@ -139,6 +143,7 @@ impl PasswordSearch {
         }
         self.searched.entry(name.to_owned()).or_default().insert(text.to_owned());
 
+        // The field may hold a whole JSON document, such as a config file.
         if text.trim_start().starts_with(['{', '['])
             && let Ok(json) = serde_json::from_str(text)
         {
@@ -151,9 +156,12 @@ impl PasswordSearch {
         if !text.trim().contains('\n') {
             self.add_candidate(name, text.trim());
         }
+        // `REDIS_PASSWORD_FILE=/etc/x` means the same as `REDIS_PASSWORD=$(cat /etc/x)`.
         if let Some(variable) = name.strip_suffix("_FILE") {
             self.add_candidate(variable, &format!("$(cat {text})"));
         }
+        // The text may itself be a script or a config file. Without any of these characters it has
+        // no syntax that could mark a password.
         if text.contains([' ', '\t', '=', ':', '>', '$', '/', '(']) {
             self.candidates.extend(candidates(&[text]));
         }
@@ -170,7 +178,7 @@ impl PasswordSearch {
 
     /// Returns the candidates that are passwords.
     pub(super) fn passwords(self) -> Vec<PossiblePassword> {
-        let names: HashSet<String> =
+        let candidate_names: HashSet<String> =
             self.candidates.iter().map(|candidate| candidate.name.clone()).collect();
         let (mut passwords, mut others): (Vec<_>, Vec<_>) = self
             .candidates
@@ -179,6 +187,7 @@ impl PasswordSearch {
 
         follow_references(&mut passwords, &mut others);
 
+        // A weak candidate, such as the value of `CACHE_KEY`, counts only if it looks generated.
         for weak in others.into_iter().filter(|other| other.confidence == Confidence::Weak) {
             let mut values = defaults(&weak.value);
             values.push(weak.value.clone());
@@ -187,35 +196,40 @@ impl PasswordSearch {
             }
         }
 
-        let is_variable =
-            |value: &str| value.strip_prefix('$').is_some_and(|name| names.contains(name));
+        // Drop the values that only stand for a password, such as `${PASSWORD}`. `$pw` could be a
+        // real password, and is dropped only if a variable `pw` was seen.
+        let is_variable = |value: &str| {
+            value.strip_prefix('$').is_some_and(|name| candidate_names.contains(name))
+        };
         passwords
             .retain(|candidate| is_literal(&candidate.value) && !is_variable(&candidate.value));
         passwords
     }
 }
 
-/// Extends `passwords` by the defaults of their substitutions, such as `${NAME:-default}`. It also
-/// moves each candidate that a password refers to, as a variable or a file, from `others` to
-/// `passwords`. The added passwords are followed too.
+/// Adds the values that the passwords refer to, and then those that the added ones refer to.
+///
+/// For the password `${X:-sesame}`, it adds the default `sesame`. It also moves each candidate
+/// named `X` from `others` to `passwords`. A file in `$(cat /etc/x)` is followed like a variable
+/// `x`.
 fn follow_references(passwords: &mut Vec<PossiblePassword>, others: &mut Vec<PossiblePassword>) {
-    let mut followed = BTreeSet::new();
-    let mut next = 0;
-    while let Some(password) = passwords.get(next).cloned() {
+    let mut followed_names = BTreeSet::new();
+    let mut index = 0;
+    while let Some(password) = passwords.get(index).cloned() {
         for value in defaults(&password.value) {
             passwords.push(PossiblePassword { value, ..password.clone() });
         }
 
-        // A value with a space is a command. Only a file that it prints is the password, and its
-        // other arguments are not.
+        // A value with a space is a command, such as `$(cat /etc/x) $OPTIONS`. Only its first
+        // reference is the password.
         let max_references = if password.value.contains(' ') { 1 } else { usize::MAX };
         for groups in REFERENCE.captures_iter(&password.value).take(max_references) {
             let (_, [name]) = groups.extract();
-            if followed.insert(name.to_owned()) {
+            if followed_names.insert(name.to_owned()) {
                 passwords.extend(others.extract_if(.., |other| other.name == name));
             }
         }
-        next += 1;
+        index += 1;
     }
 }
 
