@@ -106,7 +106,8 @@ impl CheckArgs {
             verify_command: self.verify_command(),
             ..Predicted::default()
         };
-        // The terminal only counts the hints.
+        // The text report only counts the hints, so it needs no excerpts of their source lines.
+        // Other formats and report files may show them.
         let quotes_hints = self.format != "text" || !self.reports.is_empty();
         let checker = Checker {
             config: &config,
@@ -116,7 +117,7 @@ impl CheckArgs {
         };
         let predicted = checker.check_all(inventory)?;
 
-        for format in PREDICTED_FORMATS.iter().filter(|format| format.name == self.format) {
+        if let Some(format) = PREDICTED_FORMATS.iter().find(|format| format.name == self.format) {
             print(&(format.render)(&predicted, &Style::of(&io::stdout(), arguments.color)))?;
         }
         for report in &self.reports {
@@ -180,6 +181,8 @@ impl Checker<'_> {
             self.check_deployment(deployment)?;
         }
 
+        // A set without a Redis may still have a client of one. That is only worth reporting if no
+        // other set can provide the Redis.
         for set_without_redis in &inventory.sets_without_redis {
             let may_use_other_redis = if is_compose(set_without_redis) {
                 // Compose files of one folder share their project and its network.
@@ -199,7 +202,8 @@ impl Checker<'_> {
         Ok(self.finish())
     }
 
-    /// Tries the advised fixes, sorts the findings and sets the hints apart.
+    /// Completes the report. It tries each advised fix on the manifests, to warn of what the fix
+    /// would break or to withdraw it. Then it sorts the findings and sets the hints apart.
     fn finish(self) -> Predicted {
         let Self { config, mut predicted, trial_deployments, .. } = self;
         let findings = predicted
@@ -219,6 +223,7 @@ impl Checker<'_> {
         predicted
     }
 
+    /// Adds a deployment and its findings to the report.
     fn check_deployment(&mut self, deployment: DiscoveredDeployment) -> Result<(), CommandError> {
         let mut listed = ListedDeployment::new(&deployment);
         let mut redactor = Redactor::default();
@@ -230,7 +235,10 @@ impl Checker<'_> {
             equivalent_overlays,
             ..
         } = deployment;
-        let names = loaded.as_ref().map(|(set, _)| ComposeNames::for_set(set)).unwrap_or_default();
+        let compose_names =
+            loaded.as_ref().map(|(set, _)| ComposeNames::for_set(set)).unwrap_or_default();
+        // Overlays that give the same Redis are checked once. If `dev` and `prod` give the same
+        // one, it is not just for development.
         let is_development_overlay = candidate.kind != CandidateKind::Compose
             && equivalent_overlays
                 .iter()
@@ -259,7 +267,7 @@ impl Checker<'_> {
             system: &system,
             path: candidate.path(),
             is_compose: candidate.kind == CandidateKind::Compose,
-            names,
+            names: compose_names,
         };
         self.add_findings(findings, &origin, &redactor);
         Ok(())
@@ -275,7 +283,7 @@ impl Checker<'_> {
     ) -> Result<Vec<Finding>, CommandError> {
         let LoadedDeployment { system, set, releases, roles, is_development_overlay } = deployment;
         let config = self.config;
-        let usage = |applications: &ApplicationAnalysis, redis: &Redis| {
+        let usage_of = |applications: &ApplicationAnalysis, redis: &Redis| {
             redis_usage(config, applications, redis, is_development_overlay)
         };
 
@@ -290,8 +298,9 @@ impl Checker<'_> {
                 releases.register_secrets(redactor);
             });
             let applications = ApplicationAnalysis::analyze(&index, &roles);
-            let predicted = rules::predict(&index, &roles, |redis| usage(&applications, redis));
-            (applications, predicted)
+            let findings_and_outlooks =
+                rules::predict(&index, &roles, |redis| usage_of(&applications, redis));
+            (applications, findings_and_outlooks)
         });
         applications.register_secrets(redactor);
 
@@ -302,15 +311,17 @@ impl Checker<'_> {
                 let Some(redis) = rules::concerned_redis(&roles, finding).next() else {
                     continue;
                 };
-                let usage = usage(&applications, redis);
+                let usage = usage_of(&applications, redis);
                 let facts = rules::ManifestFacts::new(&index, &roles, redis, &usage);
                 let place_in_values =
                     runtime.block_on(rules::advise_values(&facts, &releases, finding, redactor));
                 finding.move_to_values_line(place_in_values);
             }
         }
+        // If the manifests could only be built after a repair in a copy, that finding comes first.
         findings.splice(..0, releases.repaired.iter().map(rules::repaired_build_finding));
 
+        // An outlook predicts which writes one Redis keeps after a restart, a kill and a rollout.
         listed.outlook = outlooks
             .into_iter()
             .map(|outlook| Outlook { text: redactor.text(&outlook.text), ..outlook })
@@ -340,6 +351,8 @@ impl Checker<'_> {
     fn check_clients(&mut self, set: &ManifestSet, paths: &[PathBuf]) {
         let index = ObjectIndex::new(set);
         let mut applications = ApplicationAnalysis::without_redis(&index);
+        // The search for installers reads further files and adds remarks, so it is made only if
+        // there would be a finding. The check then runs again on the connections that are left.
         if !is_compose(set) && !rules::check_without_redis(&index, &applications).is_empty() {
             self.allow_for_installers(&mut applications, paths);
         }
@@ -454,6 +467,8 @@ fn is_reported_as_finding(error: &ManifestError) -> bool {
     if error.is_a_finding() {
         return true;
     }
+    // Invalid YAML is a fault of the manifests, unless the file is a template that was not
+    // rendered.
     matches!(error, ManifestError::NotYaml { .. }) && !error.is_template()
 }
 
@@ -465,12 +480,14 @@ fn redis_usage(
     is_development_overlay: bool,
 ) -> RedisUsage {
     let mut usage = config.usage(applications, redis);
-    // Only a use that the user states outweighs an overlay's name. A client's setting does not.
+    // An overlay with a name such as `dev` marks its Redis as one for development, unless the user
+    // states a use, such as a queue. A use in a client's setting (`is_written`) does not count
+    // here.
     let is_written = false;
-    if is_development_overlay
-        && usage.hides_findings
-        && Development::Overlay.outweighs(usage.is_stated(), is_written)
-    {
+    let overlay_name_counts =
+        is_development_overlay && Development::Overlay.outweighs(usage.is_stated(), is_written);
+    // `hides_findings` means that findings which do not matter for the use become hints.
+    if overlay_name_counts && usage.hides_findings {
         usage.development = Some(Development::Overlay);
     }
     usage

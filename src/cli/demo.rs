@@ -40,7 +40,7 @@ use tokio::{
     sync::mpsc::UnboundedReceiver,
 };
 
-/// The tag of scenarios that are worth showing.
+/// The tag of scenarios that are worth showing, written `@demo` in a feature file.
 const TAG: &str = "demo";
 /// The maximum number of scenes if no scenario has the tag.
 const MAX_UNTAGGED_SCENES: usize = 5;
@@ -139,7 +139,8 @@ fn program_name_or_path() -> String {
     }
 }
 
-/// Formats an indented command, which continues after a backslash where it is too wide.
+/// Formats an indented shell command. Where a line would be wider than `width`, it ends with a
+/// backslash and the command continues on the next line.
 fn wrap_command(words: &[String], width: Option<usize>) -> String {
     let mut lines: Vec<String> = Vec::new();
     for word in words {
@@ -239,10 +240,16 @@ impl Demo {
         if self.tour {
             config.systems = Systems::default();
         }
-        let keep = false;
-        let mut session =
-            RunSession::open(&selection_args, &config, display, keep, ScenarioKeeper::default())?;
+        let keep_running = false;
+        let mut session = RunSession::open(
+            &selection_args,
+            &config,
+            display,
+            keep_running,
+            ScenarioKeeper::default(),
+        )?;
         let selection_remarks = session.remarks();
+        // The origins of the manifests are read now, because the files may change during the run.
         let origins = session.origins(&selection_args);
 
         let scenarios = if self.tour {
@@ -262,11 +269,13 @@ impl Demo {
         }
         session.finish();
 
+        // `finish` has ended the display, so its recording is complete.
         let recorded = recording_receiver
             .recv()
             .context("the recording is lost")
             .map_err(CommandError::from)
             .and_then(|recording| self.save_recording(&recording));
+        // A failure to write a file is returned only now, so that the target is cleaned up first.
         session.close()?;
         html_report?;
         recorded?;
@@ -287,11 +296,16 @@ impl Demo {
             session.clock.elapsed(),
             verdict,
         );
+        // The demo has no flags that require a measurement, so no cases are needed for this. A path
+        // without a Redis still counts as not measured.
+        let no_cases: &[Case] = &[];
         run.unmeasured = session.wait_for(RunRequirements::default().why_unmeasured(
             &session.subjects,
-            &[],
+            no_cases,
             &run.verdict,
         ));
+
+        // These flags limit a repetition of the run to the guarantees that were shown.
         run.limited_by = run
             .verdict
             .guarantees()
@@ -309,7 +323,7 @@ impl Demo {
         selection_remarks: BTreeSet<String>,
         html_report: Option<&Path>,
     ) -> String {
-        let html_report = html_report
+        let report_line = html_report
             .map(|html_report| format!("Report to share: {}", nearby(html_report)))
             .unwrap_or_default();
 
@@ -321,7 +335,7 @@ impl Demo {
         if !self.tour {
             remarks.extend(selection_remarks);
         }
-        remarks.push(format!("{}.\n{html_report}", capitalize(&run.exit().reason)));
+        remarks.push(format!("{}.\n{report_line}", capitalize(&run.exit().reason)));
         remarks.join("\n")
     }
 
@@ -339,7 +353,8 @@ impl Demo {
             "--guarantee",
             last_stop.guarantee,
         ]);
-        // `cargo run` sets this variable in a checkout, and the user's shell does not.
+        // If the tour ran without image registries, the suggested command must do so too. It names
+        // the variable, because in a checkout `cargo run` sets it and the user's shell does not.
         if is_without_registries() {
             demo.insert(0, format!("{WITHOUT_REGISTRY_VARIABLE}=1"));
         }
@@ -366,6 +381,7 @@ impl Demo {
                 Case::of(&session.subjects.all, REPEAT, |guarantee, _| guarantee == id);
             // `false` sorts first, so a tagged scenario wins.
             let Some(case) = candidates.into_iter().min_by_key(|case| !case.is_tagged(TAG)) else {
+                // End the progress display before the error is printed.
                 session.finish();
                 return Err(CommandError::usage(format!(
                     "--tour needs {id}, which features/{system} lacks; restore it"
@@ -392,6 +408,7 @@ impl Demo {
                 number: format!("{} of {}", number + 1, scenes.len()),
                 document: case.feature.clone(),
                 guarantee: case.guarantee.clone(),
+                // The text of the guarantee, which viewers read during the pause.
                 promise: case.promise.clone(),
             });
             session.wait_for(session.cancel.run_until_cancelled(reading_pause.wait()));

@@ -95,7 +95,8 @@ impl Gate {
             ..Compared::default()
         };
         let outcome = self.compare(arguments, &current_folder, &mut compared);
-        // Only the rendered charts show which values of `--set` are secrets.
+        // The command hides the secrets among the values of `--set`. It is built after the
+        // comparison, because only the rendered charts show which values these are.
         compared.command = self.command(arguments);
         // Reports are written after an error too. Otherwise the merge request would keep the
         // passing comment of an earlier run.
@@ -107,6 +108,7 @@ impl Gate {
         let is_interrupted =
             outcome.as_ref().is_err_and(|problem| problem.exit == Exit::Interrupted);
         let has_results = outcome.is_ok() || is_interrupted || compared.changes.has_regression();
+        // Without results, a user gets only the error message. Other formats are always printed.
         let prints_report = has_results || self.format != "text";
         if prints_report
             && let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format)
@@ -118,11 +120,17 @@ impl Gate {
         }
 
         // Every report is written, even after an error. The first error is returned.
-        let written = self.reports.iter().map(|report| report.write(&compared));
-        written.fold(outcome, Result::and)?;
+        let write_results: Vec<_> =
+            self.reports.iter().map(|report| report.write(&compared)).collect();
+        outcome?;
+        for write_result in write_results {
+            write_result?;
+        }
         Ok(compared.changes.exit(self.strict).exit)
     }
 
+    /// Runs the comparison and adds its results to `compared`, which keeps them even if an error
+    /// follows.
     fn compare(
         &self,
         arguments: &CliArguments,
@@ -133,8 +141,9 @@ impl Gate {
             .enable_all()
             .build()
             .context("the asynchronous runtime does not start")?;
-        let (events, _receiver) = unbounded_channel();
-        let cancel = cancelled_by_signals(&runtime, &events)?;
+        // The signal handler needs a channel for progress events. `gate` does not display them.
+        let (progress_events, _receiver) = unbounded_channel();
+        let cancel = cancelled_by_signals(&runtime, &progress_events)?;
 
         let request = GateRequest {
             selection: self.selection(),

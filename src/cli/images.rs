@@ -1,4 +1,7 @@
-//! `images`: lists, pulls and removes the images of the cache.
+//! `images`: lists, pulls, loads and removes the container images that are cached on this machine.
+//!
+//! The commands share the exit codes of `verify`: `Exit::Conformant` means success here, and
+//! `Exit::Unusable` that an image could not be pulled or removed.
 
 use super::{
     CliArguments, CommandError,
@@ -170,8 +173,11 @@ fn pull(names: &[String], arguments: &CliArguments) -> Result<Exit, CommandError
     }
 }
 
-/// The origin of a pulled image, or the reason why the pull failed. `None` if a program of this
-/// machine stands in for the image.
+/// The outcome for one image:
+///
+/// - `Some(Ok(origin))`: it was pulled, and `origin` is its name with its digest.
+/// - `Some(Err(reason))`: the pull failed.
+/// - `None`: no pull was tried, because a program of this machine runs in its place.
 type FetchOutcome = Option<Result<String, String>>;
 
 /// Prints the outcome for each image. Images that failed for the same reason share one error.
@@ -204,6 +210,7 @@ async fn pull_all(
         images.extend(images_for(name, config).await?);
     }
 
+    // `fetch` stores each outcome in `programs`, and `fetched` reads it from there.
     join_all(images.iter().map(|image| programs.fetch(image, Pull::Always))).await;
     Ok(images.iter().map(|image| (image.clone(), programs.fetched(image))).collect())
 }
@@ -213,9 +220,9 @@ async fn images_for(name: &str, config: &Config) -> Result<Vec<String>, CommandE
     let path = Path::new(name);
     let is_system = config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
     if !is_system && !path.exists() {
-        let is_path = name.starts_with(['.', '/'])
+        let looks_like_path = name.starts_with(['.', '/'])
             || path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml");
-        return if is_path {
+        return if looks_like_path {
             Err(CommandError::usage(format!("{name} does not exist")))
         } else {
             Ok(vec![name.to_owned()])
@@ -249,15 +256,16 @@ fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
     let store = open_store()?;
     let error_context = "the folder for images cannot be changed";
     let mut lines = Vec::new();
-    let mut is_complete = true;
+    let mut removed_everything = true;
 
     if all {
         // Shrinking the cache to 0 bytes removes every image, unless a run uses the cache.
         for image in store.shrink(0).context(error_context)? {
             lines.push(format!("removed {image}"));
         }
+        // Any image that is still listed could not be removed.
         for image in store.list().context(error_context)? {
-            is_complete = false;
+            removed_everything = false;
             lines.push(format!("{} stays: a run uses images now", image.reference));
         }
         if lines.is_empty() {
@@ -267,7 +275,7 @@ fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
 
     for image in images {
         let removal = store.remove(image).context(error_context)?;
-        is_complete &= removal == Removal::Removed;
+        removed_everything &= removal == Removal::Removed;
         lines.push(match removal {
             Removal::Removed => format!("removed {image}"),
             Removal::Absent => {
@@ -277,5 +285,5 @@ fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
         });
     }
     print(&format!("{}\n", lines.join("\n")))?;
-    Ok(if is_complete { Exit::Conformant } else { Exit::Unusable })
+    Ok(if removed_everything { Exit::Conformant } else { Exit::Unusable })
 }

@@ -73,8 +73,11 @@ pub(super) fn run(
             manifest::standard_input().context("standard input cannot be read")?;
     }
     // For a fixture, a Rust test has started this process and sends it requests on standard input.
+    // Its evidence goes to a temporary folder and is discarded, unless `--evidence` names another.
     let is_fixture = verify.is_some_and(|verify| matches!(verify.request, Some(RunRequest::Serve)));
-    if !is_fixture || selection_args.evidence != Path::new(DEFAULT_EVIDENCE_FOLDER) {
+    let discards_evidence =
+        is_fixture && selection_args.evidence == Path::new(DEFAULT_EVIDENCE_FOLDER);
+    if !discards_evidence {
         fetch_evidence(&mut container_command, selection_args)?;
     }
     if let Some(verify) = verify {
@@ -82,31 +85,35 @@ pub(super) fn run(
         container_command.reads.extend(documents.map(|document| document.path));
     }
 
-    // The folders of the output files must exist in the container as well.
+    // The output files are also copied in, so that their folders exist in the container.
     let files = output_files(&arguments.command);
     container_command.reads.extend(files.iter().cloned());
     container_command.writes.extend(files);
 
+    // A user's test program changes without getting a new version, so its image cannot be reused.
     let is_cargo_test = matches!(verify, Some(verify) if verify.is_cargo_test());
     let image = if is_cargo_test || !rust_steps().is_empty() {
         NodeImage::PerTestRun
     } else {
         NodeImage::PerVersion
     };
+    // A conversation passes the test's requests into the container, and the replies back.
     let conversation = if is_fixture { Some(forward::conversation()?) } else { None };
     let code = docker::run_in(image, &container_command, &delivery.environment, conversation)
         .map_err(anyhow::Error::from)?;
     Ok(code.unwrap_or_else(|| Exit::Interrupted.into()))
 }
 
-/// Whether `--color auto` gives colour here. It would not in the container, which has no terminal.
+/// Whether the command needs `--color always`. The container has no terminal, so `--color auto`
+/// would give no colour there, even if it does in this process.
 fn must_force_color(color: ColorWhen) -> bool {
     color == ColorWhen::Auto
         && Style::of(&io::stdout(), color).color
         && Style::of(&io::stderr(), color).color
 }
 
-/// Returns the reports and recordings that the command writes to regular files. Others, such as
+/// Returns the reports and recordings that the command writes to regular files. These exist
+/// already, because the check of the arguments has created them. Other paths, such as
 /// `/dev/stdout`, come with the container's output.
 fn output_files(command: &CliCommand) -> Vec<PathBuf> {
     let mut files = match command {
@@ -125,6 +132,8 @@ fn fetch_evidence(
     selection_args: &SelectionArgs,
 ) -> anyhow::Result<()> {
     let evidence = &selection_args.evidence_root()?;
+    // If the folder belongs to another user, `evidence_root` has chosen another one. The command in
+    // the container must use the same.
     if *evidence != selection_args.evidence {
         let words = &mut container_command.arguments;
         let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
@@ -206,24 +215,28 @@ fn input_paths(config: &Config, config_flag: Option<&Path>, selection: &Selectio
     for (name, source) in &config.systems.sources {
         let variants = selection.with_variants(name, config);
         paths.extend(variants.iter().flat_map(|variant| variant.input_paths(config)));
-        // The config file is read in the container too, and needs the manifests that `--manifests`
-        // replaces.
+        // The config file is read in the container too, and the manifests that it names must exist
+        // there, even if `--manifests` replaces them for this run.
         paths.extend(source.manifests.iter().filter(|path| path.exists()).cloned());
         paths.extend(config.systems.own.get(name).map(|system| system.features.clone()));
         paths.extend(config.named_files(name).into_iter().filter(|path| path.exists()));
     }
+    // These are the features that `gate` runs in place of those of a built-in system.
     paths.extend(config.systems.features_of_base.values().cloned());
 
-    // `.git` marks the root of the repository. It is a file in a work tree, and otherwise a folder.
+    // `.git` marks the root of the repository. In a linked work tree it is a file. Otherwise
+    // it is a folder, and copying its `HEAD` creates it without the whole history.
     let root_markers = [".git", ".git/HEAD"].map(|name| root.join(name));
     paths.extend(root_markers.into_iter().filter(|path| path.is_file()));
 
     // A program that replaces an image is an input only if it is given as a path, not a bare name.
     paths
         .extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
+    // The keys of `limits` are the paths of manifests, and `authorities` are CA certificates.
     paths.extend(config.limits.keys().cloned());
     paths.extend(config.registries.authorities.iter().cloned());
     paths.extend(config.clients.iter().flat_map(config_file::login::ClientConfig::files).cloned());
+    // In a checkout of this project, the built-in systems are read from its files.
     if home::is_checkout(BaseFolder::CURRENT) {
         paths.extend(home::CHECKOUT_ENTRIES.map(PathBuf::from));
     }

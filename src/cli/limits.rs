@@ -45,7 +45,7 @@ pub(super) fn check(config: &Config) -> Result<(), CommandError> {
 }
 
 impl LimitFlags {
-    /// Whether the config file requires the event of any path.
+    /// Whether the config file requires, for any path, that data survives this event.
     pub(super) fn requires(&self, config: &Config, event: Event) -> bool {
         !self.no_config_limits
             && config
@@ -73,16 +73,16 @@ impl LimitFlags {
             .filter_map(|(flag, limit)| Some((flag, limit?)))
     }
 
-    /// Returns the limits for one Redis, including those of the workloads that it represents in the
-    /// test. A flag overrides the config file. Among the entries of the config file, the strictest
-    /// wins.
+    /// Returns the limits for the Redis workload `redis` of a system. A flag overrides the config
+    /// file. Among the entries of the config file, the strictest wins. An event is required only if
+    /// `is_selected` says that the run includes it.
     pub(super) fn for_redis(
         &self,
         system: &str,
         redis: &str,
         session: &RunSession,
         config: &Config,
-        selected: &dyn Fn(Event) -> bool,
+        is_selected: &dyn Fn(Event) -> bool,
     ) -> SurvivalLimits {
         let entries = if self.no_config_limits {
             Vec::new()
@@ -98,24 +98,24 @@ impl LimitFlags {
             require: Event::ALL
                 .iter()
                 .copied()
-                .filter(|&event| selected(event) && is_required(event))
+                .filter(|&event| is_selected(event) && is_required(event))
                 .collect(),
             max_outage: self.max_outage.or(configured_outage),
             max_loss: self.max_loss.or(configured_loss),
         }
     }
 
-    /// Applies the limits to a finished run. The config file requires only the events that are
-    /// `selected`.
+    /// Applies the limits to a finished run, and records the limit flags in its report. An event
+    /// that the config file requires is ignored unless `is_selected` says that the run includes it.
     pub(super) fn enforce(
         &self,
         run: &mut RunReport,
         session: &RunSession,
         config: &Config,
-        selected: impl Fn(Event) -> bool,
+        is_selected: impl Fn(Event) -> bool,
     ) {
         run.verdict.enforce_limits(|system, redis| {
-            self.for_redis(system, redis, session, config, &selected)
+            self.for_redis(system, redis, session, config, &is_selected)
         });
 
         for (flag, limit) in self.given() {
@@ -128,8 +128,11 @@ impl LimitFlags {
     }
 }
 
-/// Returns the `limits` of the config file whose path covers this Redis, or another workload whose
-/// test this Redis represents.
+/// Returns the `limits` of the config file that apply to this Redis.
+///
+/// Of several replicas that are configured alike, only one is tested, and it represents the others.
+/// If `redis-a` is tested for `redis-b` too, it must also meet the limits for the path of
+/// `redis-b`.
 fn config_entries<'c>(
     system: &str,
     redis: &str,
@@ -152,8 +155,9 @@ fn config_entries<'c>(
     entries
 }
 
-/// Whether the tested manifests, or the file with the workload of this Redis, are at or below
-/// `path`.
+/// Whether the limits for `path` apply to the workload `redis`. They do if one of these is at or
+/// below `path`: the tested manifests, an overlay that was skipped because it gives the same Redis,
+/// or the file that defines the workload.
 fn covers(path: &Path, session: &RunSession, system: &str, redis: &str) -> bool {
     for (subject, manifests) in session.subjects.all.iter().zip(&session.manifests) {
         if subject.system.name != system {

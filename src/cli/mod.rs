@@ -165,12 +165,14 @@ fn main_in_node(arguments: Vec<OsString>) -> ExitCode {
 fn parse(arguments: impl Iterator<Item = OsString>) -> Result<CliArguments, Exit> {
     let arguments: Vec<OsString> = arguments.collect();
     CliArguments::try_parse_from(&arguments).map_err(|error| {
-        // A test's fixture starts this program with the request `Serve`. Tell it that the request
-        // was understood and the error is in another argument, so that it tries no other program.
+        // A Rust test that calls `Deployment::start` runs this program with the request `Serve`. If
+        // the request is not accepted, the test tries another program. So accept it even though
+        // another argument is wrong, such as a misspelled flag.
         if arguments.iter().any(|argument| RunRequest::Serve.matches_argument(argument)) {
             reply(&RunMessage::Accepted);
         }
-        // The caller may be another version of this program. The reply lets it find that out.
+        // A request means that a program is the caller, so it gets the error as a reply too. If it
+        // is another version of this program, the reply lets it find that out.
         if arguments.iter().any(|argument| RunRequest::is_argument(argument)) {
             reply_failed(error.to_string().trim_start_matches("error: ").trim_end());
         }
@@ -210,6 +212,8 @@ impl CliArguments {
             CliCommand::Images(images::ImagesArgs { action: images::ImagesAction::Ls }) => {
                 images::list(self).map(Into::into)
             }
+            // The cached files belong to users of the node, so they are changed there. The config
+            // file is read only to report its errors before the node starts.
             CliCommand::Images(_) => self.config().and_then(|_| enter_node()),
             CliCommand::Steps(steps) => steps.run(self, &style).map(|()| Exit::Conformant.into()),
             CliCommand::Schema(schema) => schema.run().map(|()| Exit::Conformant.into()),
@@ -224,10 +228,12 @@ impl CliArguments {
         match outcome {
             Ok(code) => code,
             Err(problem) => {
-                if self.fail(&problem) == Exit::Unusable {
+                let exit = self.fail(&problem);
+                if exit == Exit::Unusable {
+                    // If the cause is that this machine cannot run pods, this points to `check`.
                     without_pods::explain(self);
                 }
-                problem.exit.into()
+                exit.into()
             }
         }
     }
@@ -265,9 +271,11 @@ impl CliArguments {
         print_problem(problem)
     }
 
+    /// Reads the config file. Each call reads it again.
     fn config(&self) -> Result<Config, CommandError> {
         let mut config = Config::find(self.config.as_deref(), BaseFolder::CURRENT)
             .map_err(|error| CommandError { exit: Exit::Usage, error: error.into() })?;
+        // When `gate` starts `verify`, it may ask for other feature files than the configured ones.
         if let CliCommand::Verify(verify) = &self.command {
             verify.replace_features(&mut config);
         }

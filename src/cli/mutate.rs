@@ -1,10 +1,16 @@
 //! `mutate`: breaks each guarantee on purpose and checks that its scenarios notice.
 //!
-//! A mutant is a deliberately broken variant of the manifests. The built-in systems come with their
-//! own mutants, and a `Trial` is one of these with the scenarios that must notice it. A system from
-//! the config file (an "own" system) gets a `MistakeExperiment` instead. That tries the general
-//! mistakes, which are common errors in any manifests, and targeted mutants, which are derived from
-//! the system's scenarios. The baseline is the run on the unchanged manifests.
+//! A mutant is a deliberately broken variant of the manifests. The baseline is the run on the
+//! unchanged manifests. There are three kinds of mutants:
+//!
+//! - Built-in mutants come with the built-in systems. A `Trial` is one of them with the scenarios
+//!   that must notice it.
+//! - General mistakes are common errors that can be made in any manifests.
+//! - Targeted mutants are derived from a system's scenarios. Their names begin with `setting-` or
+//!   `field-`.
+//!
+//! A system from the config file (an "own" system) gets a `MistakeExperiment`, which tries the last
+//! two kinds.
 
 use super::{
     CliArguments, CommandError, headings,
@@ -101,8 +107,10 @@ impl Mutate {
             .names(&config)?
             .into_iter()
             .partition(|name| config.systems.own.contains_key(name));
-        let is_mixed = !own_systems.is_empty() && !other_systems.is_empty();
-        if is_mixed && !selection.names_given().is_empty() {
+        let has_own_systems = !own_systems.is_empty();
+        let has_other_systems = !other_systems.is_empty();
+        let has_named_systems = !selection.names_given().is_empty();
+        if has_own_systems && has_other_systems && has_named_systems {
             return Err(CommandError::usage(format!(
                 "{} is your own system and {} is not; mutate them in separate runs",
                 own_systems[0], other_systems[0]
@@ -110,14 +118,15 @@ impl Mutate {
         }
 
         let mut available: Vec<&str> = Vec::new();
-        if !own_systems.is_empty() {
+        if has_own_systems {
             available.extend(MISTAKES.iter().map(|mistake| mistake.mutant.name));
         }
-        if !other_systems.is_empty() {
+        if has_other_systems {
             available.extend(BUILT_INS.mutants().map(|mutant| mutant.name));
         }
-        if !own_systems.is_empty() {
-            // `check_targeted_names` checks these once the manifests are read.
+        if has_own_systems {
+            // The targeted mutants are known only once the manifests are read. Until then, any name
+            // with their prefix passes, and `check_targeted_names` checks it later.
             let wanted = self.mutants.iter().map(String::as_str);
             available.extend(wanted.filter(|name| TargetedMutant::is_possible_name(name)));
         }
@@ -132,7 +141,8 @@ impl Mutate {
     }
 
     /// Returns the selection flags with their defaults filled in. The user's own systems run the
-    /// applications that the config file names, as in `verify`.
+    /// applications that the config file names, as in `verify`. Otherwise only the example workers
+    /// run, which are applications that come with the built-in systems.
     fn effective_selection(&self, config: &Config) -> SelectionArgs {
         let mut selection_args = self.what.or_everything(config);
         let has_only_own_systems = selection_args
@@ -153,16 +163,17 @@ impl Mutate {
         self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name)
     }
 
-    /// Tries the mutants. On the local target, this is called inside the node.
+    /// Tries the mutants. On the local target, this is called inside the node, the sandbox in which
+    /// local pods run.
     pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let config = arguments.config()?;
         let selection_args = self.effective_selection(&config);
-        let keep = false;
+        let keep_running = false;
         let mut session = RunSession::open(
             &selection_args,
             &config,
             |runtime, events| show_progress(runtime, events, arguments.color),
-            keep,
+            keep_running,
             ScenarioKeeper::default(),
         )?;
         let notes = session.remarks();
@@ -184,10 +195,11 @@ impl Mutate {
         for note in &notes {
             print_error(&format!("note: {note}"));
         }
-        let closed = session.close();
+        // The results are printed even if the cleanup fails.
+        let cleanup_result = session.close();
         print(&self.report(&run, took, arguments))?;
         print_error(&format!("evidence: {evidence}"));
-        closed?;
+        cleanup_result?;
         Ok(if panics::has_panicked() { Exit::Bug } else { run.exit().exit })
     }
 
@@ -199,12 +211,15 @@ impl Mutate {
             selection.includes_guarantee(mutant.guarantee) && self.selects(mutant)
         });
         trials.retain(|trial| !is_exempt(config, &trial.system, trial.mutant.guarantee));
-        // A guarantee of the user's own system may have the same id as a built-in one.
-        trials.retain(|trial| {
-            !config.systems.own.contains_key(&trial.system) || !self.mutants.is_empty()
-        });
-        let is_named = !selection.names_given().is_empty();
-        trials.retain(|trial| fits_its_manifests(trial, session, is_named));
+        // Mutants are matched to systems by the id of their guarantee. If the user's own system has
+        // a guarantee `MCP-P5` too, it must not get the built-in mutants of that id, unless
+        // `--mutant` asks for them.
+        if self.mutants.is_empty() {
+            trials.retain(|trial| !config.systems.own.contains_key(&trial.system));
+        }
+
+        let user_named_manifests = !selection.names_given().is_empty();
+        trials.retain(|trial| fits_its_manifests(trial, session, user_named_manifests));
         trials
     }
 
@@ -243,10 +258,12 @@ impl Mutate {
         cases: Vec<Case>,
         mistakes: &[&'static GeneralMistake],
     ) -> MistakeExperiment {
+        // An existing cluster has other users, so mistakes that open Redis to them are not made.
         let is_target_in_use = self.what.place.target == "cluster";
         let cases = session.wait_for(Case::for_each_redis(cases));
         let Ok(set) = session.wait_for(subject.manifests()) else {
-            // The baseline reports why the manifests cannot be built.
+            // The manifests cannot be built, so there is nothing to change. An experiment without
+            // mutants still runs the baseline, which reports the reason.
             return MistakeExperiment::new(
                 Arc::default(),
                 cases,
@@ -256,7 +273,8 @@ impl Mutate {
             );
         };
 
-        // Targeted mutants are numbered among all cases, so that a selection changes no name.
+        // The names of targeted mutants are numbered. They are derived from all cases and filtered
+        // afterwards, so that a mutant has the same name with and without `--guarantee`.
         let all_cases = Case::of(std::slice::from_ref(subject), REPEAT, |_, _| true);
         let all_cases = session.wait_for(Case::for_each_redis(all_cases));
         let mut targeted = TargetedMutant::for_cases(&all_cases, &set);
@@ -305,8 +323,10 @@ impl Mutate {
 
         let mut run = MutationRun::default();
         run.mistakes.scope = self.scope();
-        run.mutation.baseline.scenarios = experiments.run_baseline(self.baseline == Baseline::Skip);
+        let only_where_needed = self.baseline == Baseline::Skip;
+        run.mutation.baseline.scenarios = experiments.run_baseline(only_where_needed);
 
+        // The baseline also gets the findings of `check` that no scenario has reported.
         let has_all_guarantees = self.what.selection().guarantees.is_empty();
         for experiment in mistake_experiments {
             session.wait_for(add_other_findings(
@@ -322,6 +342,9 @@ impl Mutate {
         run
     }
 
+    /// Returns what the run can judge. A guarantee is judged only against all mistakes, and a
+    /// mistake only against all guarantees. If both are narrowed, they are judged against each
+    /// other.
     fn scope(&self) -> MutationScope {
         let has_all_guarantees = self.what.selection().guarantees.is_empty();
         let has_all_mutants = self.mutants.is_empty();
@@ -362,47 +385,54 @@ fn unknown_mutant(wanted: &str, available: &[&str]) -> CommandError {
     CommandError::usage(format!("there is no mutant {wanted}; {hint}"))
 }
 
+/// Whether the config file exempts the system from this guarantee.
 fn is_exempt(config: &Config, system: &str, guarantee: &str) -> bool {
     config.systems.exemptions.iter().any(|exemption| exemption.covers(system, guarantee))
 }
 
 /// Whether a mutant is worth trying on the manifests of its trial. Manifests that the user has
-/// named (`is_named`) get every mutant that can apply.
-fn fits_its_manifests(trial: &Trial, session: &RunSession, is_named: bool) -> bool {
+/// named get every mutant that can apply. Without names, each built-in system chooses its generic
+/// mutants.
+fn fits_its_manifests(trial: &Trial, session: &RunSession, user_named_manifests: bool) -> bool {
     let case = &trial.baseline[0];
-    // No application of the user's starts without --run-applications.
+
+    // A scenario about applications needs an example worker, because no application of the user's
+    // starts without --run-applications. By default, manifests with such a worker get only the
+    // mutants of those scenarios.
     if case.runs_applications() {
         return has_example_worker(&trial.system);
     }
-    if has_example_worker(&trial.system) && !is_named {
+    if has_example_worker(&trial.system) && !user_named_manifests {
         return false;
     }
 
-    let needs = case.tagged_event().map(|event| event.spec().needs);
-    match (needs, &trial.mutant.change) {
-        (
-            Some(
-                EventNeeds::Any
-                | EventNeeds::OldManifests
-                | EventNeeds::Request
-                | EventNeeds::Restore,
-            ),
-            _,
-        ) => {
-            // These events apply to any Redis, and some built-in systems leave their mutants out.
-            let mut without_general_events = BUILT_INS
-                .systems()
-                .filter(|system| system.generic_mutants == GenericMutants::OfFailoverAndUses);
-            is_named
-                || without_general_events.all(|system| system.manifests_folder() != trial.system)
-        }
-        // The mutants for failover and for the uses of Redis fit only some manifests, so `change`
-        // is tried on a copy.
-        (_, mutants::Change::Objects(change)) if case.is_generic() => session
+    let event_applies_to_any_redis = matches!(
+        case.tagged_event().map(|event| event.spec().needs),
+        Some(
+            EventNeeds::Any | EventNeeds::OldManifests | EventNeeds::Request | EventNeeds::Restore
+        )
+    );
+    if event_applies_to_any_redis {
+        return user_named_manifests || !wants_only_failover_and_uses(&trial.system);
+    }
+
+    match &trial.mutant.change {
+        // The mutants for failover and for the uses of Redis fit only some manifests. So `change`
+        // is tried on a copy, and returns whether it found something to change.
+        mutants::Change::Objects(change) if case.is_generic() => session
             .wait_for(case.subject.manifests())
             .is_ok_and(|set| change(&mut set.as_ref().clone())),
         _ => true,
     }
+}
+
+/// Whether these are the manifests of a built-in system that chooses only the generic mutants about
+/// failover and about uses of Redis, such as a cache.
+fn wants_only_failover_and_uses(manifests: &str) -> bool {
+    BUILT_INS.systems().any(|system| {
+        system.generic_mutants == GenericMutants::OfFailoverAndUses
+            && system.manifests_folder() == manifests
+    })
 }
 
 /// Whether these are the manifests of a built-in system that comes with an example worker.

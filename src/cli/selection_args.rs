@@ -79,18 +79,23 @@ pub(super) struct SelectionArgs {
     pub(super) evidence: PathBuf,
 
     // The remaining fields are not flags. Commands set them, and they are passed on to `Selection`.
+    //
+    // Whether `names` were taken from the config file, because the user named nothing.
     #[arg(skip)]
     is_configured: bool,
 
+    // Whether all paths in `names` are applied together, even if they do not need each other.
     #[arg(skip)]
     pub(super) is_one_deployment: bool,
 
+    // The manifests of `--from`, which run before an upgrade.
     #[arg(skip)]
     pub(super) old: Option<OldManifests>,
 
     #[arg(skip)]
     pub(super) on_build_error: OnBuildError,
 
+    // The workloads of `--run-applications`. `None` runs none, and an empty list runs all.
     #[arg(skip)]
     pub(super) applications: Option<Vec<String>>,
 
@@ -98,6 +103,7 @@ pub(super) struct SelectionArgs {
     #[arg(skip)]
     pub(super) rendered: Vec<String>,
 
+    // Limits what the manifests may use outside their repository.
     #[arg(skip = Trust::inherited())]
     pub(super) trust: Trust,
 }
@@ -118,8 +124,8 @@ pub(super) fn default_jobs(target_args: &TargetArgs) -> u16 {
         "local" | "docker" => cores.saturating_mul(JOBS_PER_CORE).clamp(4, 64),
         // The cluster has other users.
         "cluster" => cores.saturating_add(1).clamp(2, 8),
-        // The cluster's nodes run on this machine's cores. Two scenarios fill a core, and more of
-        // them only wait for each other.
+        // The nodes of kind and k3d run on this machine's cores. Two scenarios fill a core, and
+        // more of them only wait for each other.
         _ => cores.saturating_mul(2).clamp(2, 16),
     }
 }
@@ -153,9 +159,12 @@ fn configured_paths(config: &Config) -> Vec<String> {
 }
 
 impl SelectionArgs {
-    /// Returns a copy that selects all built-in systems if no system was named. In a checkout of
-    /// this project, it also selects the manifests on which the generic features are tested. If the
-    /// config file gives manifests to some built-in systems, it selects only those.
+    /// Returns a copy that selects a default if no system was named:
+    ///
+    /// - If the config file gives manifests to some built-in systems, it selects those.
+    /// - Otherwise it selects all built-in systems. In a checkout of this project, it also selects
+    ///   the paths of their manifests, on which the generic features (those for any Redis) are
+    ///   tested.
     pub(super) fn or_everything(&self, config: &Config) -> Self {
         if !self.names.is_empty() {
             return self.clone();
@@ -166,11 +175,13 @@ impl SelectionArgs {
         }
 
         let systems = BUILT_INS.names().map(ToOwned::to_owned);
-        let generic = BUILT_INS.systems().filter(|system| {
-            system.generic_mutants != GenericMutants::None && is_checkout(BaseFolder::CURRENT)
-        });
-        let generic = generic.map(BuiltIn::generic_manifests);
-        Self { names: systems.chain(generic).collect(), ..self.clone() }
+        let generic_paths = BUILT_INS
+            .systems()
+            .filter(|system| {
+                system.generic_mutants != GenericMutants::None && is_checkout(BaseFolder::CURRENT)
+            })
+            .map(BuiltIn::generic_manifests);
+        Self { names: systems.chain(generic_paths).collect(), ..self.clone() }
     }
 
     pub(super) fn with_names(&self, names: Vec<String>) -> Self {
@@ -259,6 +270,7 @@ impl SelectionArgs {
         } = self.clone();
 
         let mut charts = ChartSettings { rendered_releases: rendered, ..charts.charts() };
+        // Without `--context`, `--namespace` is another name for `--release-namespace`.
         if target_args.context.is_none() && charts.release_namespace.is_none() {
             charts.release_namespace.clone_from(&target_args.namespace);
         }

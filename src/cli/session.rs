@@ -49,11 +49,12 @@ pub(super) struct RunSession {
     pub(super) id: String,
     pub(super) clock: Clock,
     pub(super) subjects: Subjects,
-    /// The manifests of each subject.
+    /// The manifests of each subject, in the order of `subjects.all`.
     pub(super) manifests: Vec<Rendered>,
     pub(super) options: LoadOptions,
     runner: Runner,
     runtime: Runtime,
+    /// The thread that displays progress. It is `None` after [`Self::finish`].
     progress: Option<JoinHandle<()>>,
     /// Cancelled by Ctrl-C or another termination signal.
     pub(super) cancel: CancellationToken,
@@ -70,7 +71,7 @@ impl Executor for RunSession {
 }
 
 impl RunSession {
-    /// Prepares a run. `show` starts the thread that displays progress. `keep` is the flag
+    /// Prepares a run. `show` starts the thread that displays progress. `keep_running` is the flag
     /// `--keep`, and `keeper` decides which failed scenarios stay up.
     ///
     /// # Errors
@@ -79,26 +80,29 @@ impl RunSession {
         selection_args: &SelectionArgs,
         config: &Config,
         show: impl FnOnce(&Runtime, UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>>,
-        keep: bool,
+        keep_running: bool,
         keeper: ScenarioKeeper,
     ) -> Result<Self, CommandError> {
-        Self::open_for(selection_args, config, show, keep, keeper, |_| None)
+        Self::open_for(selection_args, config, show, keep_running, keeper, |_| None)
     }
 
-    /// Like [`Self::open`], for a run whose cases are known, which gets no larger cluster than they
-    /// need. `planned` returns these cases, and is called before the target starts.
+    /// Like [`Self::open`], but the cluster is made no larger than the cases of the run need.
+    /// `planned` returns these cases, or `None` if they are not known yet. It is called before the
+    /// target starts.
     pub(super) fn open_for(
         selection_args: &SelectionArgs,
         config: &Config,
         show: impl FnOnce(&Runtime, UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>>,
-        keep: bool,
+        keep_running: bool,
         keeper: ScenarioKeeper,
         planned: impl FnOnce(&Self) -> Option<Vec<Case>>,
     ) -> Result<Self, CommandError> {
         let config = &Config { real_time: selection_args.place.real_time, ..config.clone() };
+        // Interrupted scenarios are torn down in `close`, so that the report need not wait for it.
         let keeper = keeper.with_late_cleanup();
         let (events, receiver) = unbounded_channel();
-        let provider = target::provider(&selection_args.place, config, keep, events.clone())?;
+        let provider =
+            target::provider(&selection_args.place, config, keep_running, events.clone())?;
 
         let clock = Clock::start();
         let (id, store) = selection_args.open_evidence(EvidenceContents::Scenarios, clock)?;
@@ -117,6 +121,7 @@ impl RunSession {
             keeping: keeper,
             events,
             cancel: cancel.clone(),
+            // There is no pause before a fault, unless `set_pause_before_fault` asks for one.
             calm: Duration::ZERO,
         };
         let options = selection_args.selection().load_options(config);
@@ -140,7 +145,8 @@ impl RunSession {
             session.prepare(selection_args)
         });
         if let Err(problem) = prepared {
-            // The progress thread uses the runtime, which ends with the session.
+            // The progress thread uses the session's runtime, so it must end before that is
+            // dropped.
             session.finish();
             return Err(problem);
         }
@@ -170,6 +176,7 @@ impl RunSession {
         self.subjects = subjects?;
 
         for subject in &self.subjects.all {
+            // A step that the user defines must not hide a built-in step with the same text.
             let definition_errors =
                 shadowing_definition_errors(&subject.system, subject.options.root())
                     .map_err(anyhow::Error::from)?;
@@ -177,6 +184,8 @@ impl RunSession {
                 return Err(anyhow::Error::from(error).into());
             }
 
+            // Manifests that kustomize or kubectl refuses do not stop the run, which reports that
+            // as a finding.
             if let Err(error) = self.wait_for(subject.manifests())
                 && !error.is_a_finding()
             {
@@ -206,6 +215,8 @@ impl RunSession {
         manifest_paths.extend(selection_args.selection().manifests());
         let prepare = Box::pin(async {
             provider.prepare(&self.id, store.folder()).await?;
+            // On a real cluster, an operator may create the Redis from a custom resource. This
+            // installs such operators, and adds the objects that they create to each subject.
             if !selection_args.place.is_local() {
                 for subject in &mut self.subjects.all {
                     *subject = operators::resolve(
@@ -221,8 +232,10 @@ impl RunSession {
         });
 
         let prepared = self.runtime.block_on(self.cancel.run_until_cancelled(prepare));
-        let Some(Err(error)) = prepared else {
-            return Ok(());
+        let error = match prepared {
+            Some(Err(error)) => error,
+            // `None` means that the run was interrupted.
+            Some(Ok(())) | None => return Ok(()),
         };
         match self.runtime.block_on(provider.finish()) {
             Ok(()) => Err(error.into()),
@@ -235,8 +248,8 @@ impl RunSession {
         self.wait_for(NodeDemand::for_cases(cases, self.runner.jobs))
     }
 
-    /// Tells the provider if a few nodes are enough from here on. It does not if an operator or a
-    /// step in Rust is involved, because the manifests do not show what these need.
+    /// Tells the provider if a few nodes are enough from here on. With an operator or a step in
+    /// Rust it says nothing, because the manifests do not show what these need.
     pub(super) fn announce_demand(&self, demand: &NodeDemand) {
         if demand.fits_few_nodes()
             && rust_steps().is_empty()
@@ -275,8 +288,9 @@ impl RunSession {
 
         let mut results = LocalSet::new()
             .block_on(&self.runtime, self.runner.run_reporting(cases, limits, finished));
-        // A side check is a scenario that does less than its guarantee's main one. It is not enough
-        // to prove the guarantee, but it is enough to notice a mutant, so `mutate` marks nothing.
+        // If the target could not run a guarantee's main scenario, and only a lesser one passed,
+        // this marks the guarantee as not proven. `mutate` needs no such mark, because the lesser
+        // scenario is enough to notice a mutant.
         if purpose == Purpose::Verify {
             mark_untried(cases, &mut results);
         }
@@ -339,6 +353,8 @@ impl RunSession {
     fn kind_of(&self, remark: &str) -> RemarkKind {
         let redact = |text: &str| self.redactor().text(text);
 
+        // A refusal says that the manifests were not trusted to use something outside their
+        // repository.
         let refusals = self.options.trust.refusals();
         if refusals
             .iter()
@@ -357,6 +373,7 @@ impl RunSession {
                 RemarkKind::FailedPull { image: replacement.image }
             }
             Some(_) => RemarkKind::StandIn,
+            // Without a cgroup, polling stands in for real memory limits.
             None if remark == POLLED_LIMITS_NOTE => RemarkKind::StandIn,
             None => RemarkKind::Note,
         }
@@ -378,6 +395,7 @@ impl RunSession {
             took,
             strict: false,
             required: Vec::new(),
+            // These two hold the arguments of a command that repeats the run.
             chosen_by: selection_args.selection().rerun_arguments(config),
             limited_by: selection_args.selection().guarantee_arguments(),
             unmeasured: None,
@@ -456,8 +474,9 @@ impl RunSession {
         self.cancel.is_cancelled()
     }
 
-    /// Returns the scenarios that `--keep` left running, and the number of failed scenarios that
-    /// were removed because of its limit.
+    /// Takes the scenarios that `--keep` left running, which the caller must tear down. It also
+    /// returns the number of failed scenarios that could not be kept, for example because of its
+    /// limit.
     pub(super) fn kept(&self) -> (Vec<KeptScenario>, usize) {
         (self.runner.keeping.take(), self.runner.keeping.let_go())
     }
@@ -471,16 +490,17 @@ impl RunSession {
         self.clock.elapsed()
     }
 
-    /// Cleans up the part of the target that all cases shared, and stops the background tasks.
-    /// These belong to targets that are down, so the verdict no longer depends on them.
+    /// Cleans up the interrupted scenarios and the part of the target that all cases shared. It
+    /// does not wait for background tasks: their targets are down, so the verdict no longer depends
+    /// on them.
     ///
     /// # Errors
     /// When something could not be removed.
     pub(super) fn close(self) -> Result<(), CommandError> {
-        let cleaned = self.runtime.block_on(self.runner.keeping.clean_up());
-        let finished = self.runtime.block_on(self.runner.provider.finish());
+        let scenarios_removed = self.runtime.block_on(self.runner.keeping.clean_up());
+        let target_removed = self.runtime.block_on(self.runner.provider.finish());
         self.runtime.shutdown_background();
-        Ok(finished.and(cleaned)?)
+        Ok(target_removed.and(scenarios_removed)?)
     }
 
     /// The folder of the run's evidence.

@@ -1,8 +1,8 @@
-//! `--shard K/N`: splits the guarantees and events between several runs. The split does not
-//! depend on the machine, so all runs agree on it.
+//! `--shard K/N`: splits the guarantees and events between several runs. The split does not depend
+//! on the machine, so all runs agree on it.
 //!
-//! A case is one run of one scenario. Cases are grouped into units, and the units are spread over
-//! the shards by their expected load.
+//! A case is one run of one scenario. It tests a guarantee, or an event such as a deleted pod.
+//! Cases are grouped into units, and the units are spread over the shards by their expected load.
 
 use super::CommandError;
 use crate::{
@@ -89,7 +89,8 @@ pub(super) struct ShardSplit {
 }
 
 impl ShardSplit {
-    /// Splits the cases that the files give, before a target or a test filter removes any. Returns
+    /// Splits the cases among the shards. Pass all cases of the feature files and manifests, before
+    /// a target or a test filter removes any, so that every shard splits the same list. Returns
     /// `None` if there are no cases.
     pub(super) async fn new(shard: ShardNumber, cases: &[Case]) -> Option<Self> {
         if cases.is_empty() {
@@ -97,7 +98,7 @@ impl ShardSplit {
         }
 
         let mut loads = BTreeMap::<ShardUnit, ShardLoad>::new();
-        let mut unread = None;
+        let mut first_warning = None;
         for case in cases {
             let load = load_of(case).await;
             let [ordinary, variants] = loads.entry(unit(case)).or_default();
@@ -108,9 +109,9 @@ impl ShardSplit {
             }
 
             let warning = unread_warning(case).await;
-            unread = unread.or(warning);
+            first_warning = first_warning.or(warning);
         }
-        Some(Self { shard, numbers: assign(loads, shard.count), unread_warning: unread })
+        Some(Self { shard, numbers: assign(loads, shard.count), unread_warning: first_warning })
     }
 
     /// Returns a split that gives everything to the first shard. It is for a run that has no case
@@ -119,8 +120,10 @@ impl ShardSplit {
         Self { shard, numbers: BTreeMap::new(), unread_warning: None }
     }
 
-    /// Removes the cases of the other shards, and returns them. The first shard gets the events
-    /// that only an operator's objects allow.
+    /// Removes the cases of the other shards, and returns them.
+    ///
+    /// A case that was unknown at the time of the split goes to the first shard. An example is an
+    /// event for a Redis that a Kubernetes operator creates during the run.
     pub(super) fn take_others(&self, cases: &mut Vec<Case>) -> Vec<Case> {
         cases
             .extract_if(.., |case| {
@@ -138,15 +141,20 @@ impl ShardSplit {
             elsewhere.insert((case.subject.system.name.clone(), redis, event));
         }
 
-        let is_empty = self.shard.number != 1
-            && !self.numbers.values().any(|number| *number == self.shard.number);
+        // The first shard never counts as empty, because it gets the cases that are found later.
+        let is_first = self.shard.number == 1;
+        let has_unit = self.numbers.values().any(|number| *number == self.shard.number);
+        let is_empty = !is_first && !has_unit;
         ShardScope { name: self.shard.to_string(), is_empty, events_of_other_shards: elsewhere }
     }
 }
 
 /// Returns a warning if the manifests of the case, or a part of them, could not be read.
 async fn unread_warning(case: &Case) -> Option<String> {
+    // An error that is a finding lies in the manifests themselves, so all shards see the same.
     let is_unreadable = case.subject.manifests().await.is_err_and(|error| !error.is_a_finding());
+    // A part that cannot run lacks its cases of the generic features, which apply to any Redis. A
+    // part that waits for an operator is no concern, because its cases go to the first shard.
     let untested = case
         .subject
         .untested()
@@ -165,6 +173,7 @@ async fn unread_warning(case: &Case) -> Option<String> {
 async fn redis_workload(case: &Case) -> Option<String> {
     let (set, _) = case.subject.needed().await.ok()?;
     let roles = Roles::of(&set);
+    // `case.redis` is an index, which is only set if the manifests have several Redis.
     let redis = roles.redis.get(case.redis.unwrap_or(0))?;
     Some(redis.server.id.workload.to_string())
 }
@@ -184,8 +193,8 @@ async fn load_of(case: &Case) -> u128 {
     (expected_time(case).await.as_millis() * pods as u128).max(1)
 }
 
-/// Gives each unit a shard: the longest first, each to the shard that has least of its kind of
-/// load.
+/// Gives each unit the number of a shard. The unit with the greatest load goes first, and each goes
+/// to the shard that has the least of the unit's kind of load.
 fn assign<U: Ord>(loads: BTreeMap<U, ShardLoad>, count: usize) -> BTreeMap<U, usize> {
     let mut shards: Vec<ShardLoad> = vec![[0; 2]; count.min(loads.len())];
     let mut units = Vec::from_iter(loads);
@@ -195,8 +204,11 @@ fn assign<U: Ord>(loads: BTreeMap<U, ShardLoad>, count: usize) -> BTreeMap<U, us
     for (unit, [ordinary, variants]) in units {
         let least_loaded = shards.iter_mut().zip(1..).min_by_key(|(load, _)| {
             let [shard_ordinary, shard_variants] = **load;
+            // Each kind of the shard's load is weighted by how much of it the unit has. For a unit
+            // without variants, only the shard's ordinary load counts. The total breaks a tie.
             let load_of_same_kind = shard_ordinary * ordinary + shard_variants * variants;
-            (load_of_same_kind, shard_ordinary + shard_variants)
+            let total_load = shard_ordinary + shard_variants;
+            (load_of_same_kind, total_load)
         });
         if let Some(([shard_ordinary, shard_variants], number)) = least_loaded {
             *shard_ordinary += ordinary;

@@ -1,7 +1,8 @@
 //! `steps`: lists the Gherkin steps that a feature file may use, as text or for other programs.
 //!
-//! A step's expression has parameters, such as `{int}`. The forms of a parameter type are the
-//! wordings that it accepts.
+//! A step's expression has parameters, such as `{int}` or `{addressee}`. The forms of a parameter
+//! type are the wordings that it accepts, such as `the master` for an `{addressee}`. `GRAMMAR`
+//! lists all parameter types.
 
 use super::{CliArguments, CommandError, output::print};
 use crate::{
@@ -72,11 +73,15 @@ pub(super) struct ListedStep {
     pub(super) expression: String,
     pub(super) explanation: String,
     pub(super) topic: &'static str,
+    /// Whether the step is listed without `--all`. That holds for the steps that the manual
+    /// teaches, and for the user's own.
     pub(super) is_general: bool,
+    /// The file and line that define the step.
     place: String,
 }
 
-/// The built-in steps in reading order.
+/// Returns the built-in steps in reading order. A step that has several keywords, such as `Given`
+/// and `When`, is listed once.
 pub(super) fn built_in() -> Vec<ListedStep> {
     let mut steps: Vec<ListedStep> = Vec::new();
     for step in documented_steps(BUILT_INS) {
@@ -144,15 +149,16 @@ fn defined_in_rust() -> impl Iterator<Item = ListedStep> {
 /// Returns the parameter types that these steps use, directly or within other parameters. Types
 /// without a list of forms are left out.
 pub(super) fn parameters(steps: &[ListedStep]) -> Vec<&'static ParameterType> {
+    // The forms of a parameter may have parameters too, so they are searched like the expressions.
     let mut unsearched: Vec<&str> = steps.iter().map(|step| step.expression.as_str()).collect();
-    let mut names = BTreeSet::new();
+    let mut used_names = BTreeSet::new();
     while let Some(text) = unsearched.pop() {
         let used = GRAMMAR
             .0
             .iter()
             .filter(|parameter_type| text.contains(&format!("{{{}}}", parameter_type.name)));
         for parameter_type in used {
-            if names.insert(parameter_type.name) {
+            if used_names.insert(parameter_type.name) {
                 unsearched.extend(parameter_type.forms);
             }
         }
@@ -162,7 +168,7 @@ pub(super) fn parameters(steps: &[ListedStep]) -> Vec<&'static ParameterType> {
         .0
         .iter()
         .filter(|parameter_type| {
-            !parameter_type.forms.is_empty() && names.contains(parameter_type.name)
+            !parameter_type.forms.is_empty() && used_names.contains(parameter_type.name)
         })
         .collect()
 }
@@ -296,8 +302,8 @@ fn as_typescript(steps: &[ListedStep]) -> String {
     text
 }
 
-/// Returns the expression, which matches all combinations of forms, and one spelling for each form
-/// of each parameter, so that an editor offers the form.
+/// Returns the expression itself, and a copy for each form of each parameter, so that an editor
+/// offers that form. For example, `{addressee}` gives a copy with `the master` in its place.
 fn spellings(expression: &str) -> BTreeSet<String> {
     let mut spellings = BTreeSet::from([expression.to_owned()]);
     for (varied_index, forms) in GRAMMAR.choices(expression).iter().enumerate() {
@@ -314,6 +320,7 @@ fn spellings(expression: &str) -> BTreeSet<String> {
 /// Wraps the text into indented lines no longer than `width`. Each line begins with a line break.
 fn wrap_indented(text: &str, width: Option<usize>) -> String {
     let mut lines = String::new();
+    // No line is open yet, so the first word starts one.
     let mut free_columns = 0;
     for word in text.split(' ') {
         let length = word.chars().count() + 1;

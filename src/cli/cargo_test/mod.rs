@@ -79,6 +79,7 @@ const INCOMPLETE_IN_NEXTEST: &str = "Nothing was violated, but nextest cannot sk
 /// parts of its work.
 #[must_use]
 pub fn cargo_test(arguments: &[&str]) -> ExitCode {
+    // The test program starts itself under the name `redis-conformance` to run `verify`.
     if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PROGRAM_NAME)) {
         return super::main();
     }
@@ -109,18 +110,24 @@ fn exec_as_cli() -> ExitCode {
 fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, CommandError> {
     let shard_flag =
         if has_flag(arguments, "--shard") { None } else { shard::flag_from_environment()? };
-    let arguments = &[shard_flag.as_deref().as_slice(), arguments].concat();
-    let mut parsed = parse([PROGRAM_NAME, "verify"].iter().chain(arguments).map(OsString::from));
-    if let Ok(CliArguments { command: CliCommand::Verify(verify), .. }) = &mut parsed {
-        // Plan as for a test run that skips no test.
+    let shard_arguments = Vec::from_iter(shard_flag.as_deref());
+    let arguments = &[shard_arguments.as_slice(), arguments].concat();
+
+    let command_line = [PROGRAM_NAME, "verify"].into_iter().chain(arguments.iter().copied());
+    let Ok(mut parsed) = parse(command_line.map(OsString::from)) else {
+        // `parse` has printed the error.
+        return Ok(Exit::Usage.into());
+    };
+    if let CliCommand::Verify(verify) = &mut parsed.command {
+        // The plan must list all tests, so ask for a test run with an empty list of tests to skip.
         verify.request = Some(RunRequest::Tests(TestFilter::Skip(Vec::new())));
     }
-    let Ok(parsed @ CliArguments { command: CliCommand::Verify(verify), .. }) = &parsed else {
+    let CliArguments { command: CliCommand::Verify(verify), .. } = &parsed else {
         return Ok(Exit::Usage.into());
     };
 
-    let selection = verify.check(parsed)?;
-    let cases = verify.planned_cases(parsed)?;
+    let selection = verify.check(&parsed)?;
+    let cases = verify.planned_cases(&parsed)?;
     if !flags.common.list {
         print_notes(&cases, verify.shard);
     }
@@ -148,6 +155,8 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, CommandError> {
             waiting: BTreeMap::new(),
         };
         trials.extend(register_tests(plan::tests(&cases, &target_args), flags, &mut run));
+        // A target whose tests are all filtered out is not started, and need not work on this
+        // machine.
         if !run.waiting.is_empty() {
             target::check(&target_args).with_context(|| {
                 format!(
@@ -200,12 +209,13 @@ fn verify_arguments(
     arguments
 }
 
-/// Returns a trial for each test, and records in `run` whether the test waits for an outcome or is
-/// skipped.
+/// Returns a `Trial`, libtest-mimic's form of a test, for each test. It also enters each test in
+/// `run`: as waiting for an outcome if it is selected, and otherwise as skipped.
 fn register_tests(tests: Vec<plan::Test>, flags: &Flags, run: &mut TargetRun) -> Vec<Trial> {
     let mut trials = Vec::new();
     for test in tests {
         let (sender, receiver) = mpsc::channel();
+        // A variant tests a guarantee in an additional way, and runs only on request.
         let trial = waiting_trial(&test.name, receiver).with_ignored_flag(test.is_variant);
         if flags.runs(&trial) {
             run.waiting.insert(test.name, sender);
@@ -240,6 +250,7 @@ fn run_and_report(runs: Vec<TargetRun>, trials: Vec<Trial>, flags: &Flags) -> Ex
 }
 
 /// Returns the `--jobs` for a run without `--test-threads`. `None` leaves the default of `verify`.
+/// Prints a note if `RUST_TEST_THREADS` lowers the number.
 fn default_jobs(flags: &Flags, target_args: &target::TargetArgs) -> Option<usize> {
     let usual_jobs = if target_args.is_local() {
         local_jobs()
@@ -256,11 +267,13 @@ fn default_jobs(flags: &Flags, target_args: &target::TargetArgs) -> Option<usize
         ));
         return Some(max_threads);
     }
-    target_args.is_local().then_some(usual_jobs)
+    // Only the local target has another default here than in `verify`.
+    if target_args.is_local() { Some(usual_jobs) } else { None }
 }
 
-/// Returns the default number of pods on this machine. It is lower than for `verify`, because a
-/// test program is not optimised, and Sentinels must not wait for a processor.
+/// Returns the default `--jobs`, the number of pods at once, for the local target. It is lower than
+/// for `verify`, because a test program is not optimised, and Sentinels must not wait for a
+/// processor.
 fn local_jobs() -> usize {
     6 * thread::available_parallelism().map_or(1, usize::from)
 }

@@ -54,6 +54,7 @@ fn optional_row(name: &'static str, purpose: &'static str, status: HostCheckStat
 fn check_image_substitutes(host: &dyn Host) -> [DoctorRow; 6] {
     let programs = Programs::new(BUILT_INS, &BTreeMap::new());
     let postgres = postgres(&programs);
+    let any_version = ProgramVersion(0, 0);
     let redis_7_2 = redis_servers(
         &programs,
         ProgramVersion(7, 2),
@@ -63,7 +64,7 @@ fn check_image_substitutes(host: &dyn Host) -> [DoctorRow; 6] {
         required_without_registries(
             "redis-server",
             "runs in the pods if no image comes from a registry",
-            redis_servers(&programs, ProgramVersion(0, 0), &apt_command("redis-server")),
+            redis_servers(&programs, any_version, &apt_command("redis-server")),
         ),
         required_without_registries(
             "redis-cli",
@@ -107,7 +108,8 @@ fn check_program(host: &dyn Host, name: &str, package: &str) -> HostCheckStatus 
     installed(host, name, &["--version"], &apt_command(package))
 }
 
-/// Lists the installed Redis servers that are not older than `oldest`.
+/// Lists the installed Redis servers of version `oldest` or later. A server whose version cannot be
+/// parsed is listed too.
 fn redis_servers(
     programs: &Programs,
     oldest: ProgramVersion,
@@ -121,8 +123,8 @@ fn redis_servers(
 
     let new_enough: Vec<String> = servers
         .iter()
-        .filter(|(version, _)| {
-            ProgramVersion::find(version).is_none_or(|(version, _)| version >= oldest)
+        .filter(|(version_text, _)| {
+            ProgramVersion::find(version_text).is_none_or(|(version, _)| version >= oldest)
         })
         .map(|(version, path)| format!("{version} at {}", path.display()))
         .collect();
@@ -133,6 +135,8 @@ fn redis_servers(
     }
 }
 
+/// Checks that installed programs can run in place of the `postgres` image. The path of one of them
+/// is enough to show which installation was found.
 fn postgres(programs: &Programs) -> HostCheckStatus {
     match programs.image("postgres") {
         Ok(image) => {

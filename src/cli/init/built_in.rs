@@ -64,36 +64,40 @@ pub(super) struct SystemSearch<'f> {
 }
 
 impl<'f> SystemSearch<'f> {
-    /// Returns the systems that the `named_documents` describe. If there are none, it reads all
-    /// documents below the current folder.
+    /// Returns the built-in systems that the documents of `--document` describe. If the user named
+    /// no documents, it searches all Markdown files below the current folder.
     ///
-    /// Also returns a hint for the user about each system that matches only by title.
+    /// Also returns a hint for the user about each system for which only a title matches.
     pub(super) fn run(
         &self,
         named_documents: &[Markdown],
     ) -> Result<(Vec<DocumentedSystem<'f>>, Vec<String>), CommandError> {
         // An unreadable file may lie outside the paths that the user gave, so it is no error.
-        let files = if named_documents.is_empty() {
+        let other_files = if named_documents.is_empty() {
             markdown_files(Path::new(".")).unwrap_or_default()
         } else {
             Vec::new()
         };
-        let other_documents: Vec<Markdown> =
-            files.iter().filter_map(|file| Markdown::read(&normalize_path(file)).ok()).collect();
+        let other_documents: Vec<Markdown> = other_files
+            .iter()
+            .filter_map(|file| Markdown::read(&normalize_path(file)).ok())
+            .collect();
+
+        // The built-in features may have to be unpacked before they can be read.
         let temporary = tempfile::tempdir().context("there is no temporary folder")?;
         let features = locate_built_ins(temporary.path(), BaseFolder::CURRENT)?.join("features");
 
         let mut systems = Vec::new();
         let mut hints = Vec::new();
         for system in self.built_ins.systems() {
-            let outlines = outlines(&features.join(system.name))?;
+            let cited_headings = outlines(&features.join(system.name))?;
             let has_a_title =
-                |document: &&Markdown| outlines.keys().any(|title| document.has_title(title));
-            let with_title: Vec<&Markdown> =
+                |document: &&Markdown| cited_headings.keys().any(|title| document.has_title(title));
+            let documents_with_title: Vec<&Markdown> =
                 named_documents.iter().chain(&other_documents).filter(has_a_title).collect();
-            let Some(first) = with_title.first() else { continue };
+            let Some(first) = documents_with_title.first() else { continue };
 
-            let documents = self.best_documents(system, &with_title, &outlines);
+            let documents = self.best_documents(system, &documents_with_title, &cited_headings);
             let user_named_documents = !named_documents.is_empty();
             match self.best_redis(system, &documents, user_named_documents) {
                 Some(redis) => systems.push(DocumentedSystem {
@@ -113,31 +117,37 @@ impl<'f> SystemSearch<'f> {
         Ok((systems, hints))
     }
 
-    /// Returns the best document for each title. A second one would make every cited section
-    /// ambiguous.
+    /// Returns the best document for each title that the system's guarantees cite. A second one
+    /// would make every cited section ambiguous.
     ///
-    /// If a document's first heading only contains the title, the document must also have half of
-    /// the cited sections, or some manifests must bear the system's name.
+    /// A first heading that only contains the title, as "Notes on TITLE" does, may be a
+    /// coincidence. Such a document must also have half of the cited sections, or some manifests
+    /// must bear the system's name.
     fn best_documents<'m>(
         &self,
         system: &BuiltIn,
-        with_title: &[&'m Markdown],
-        outlines: &CitedHeadings,
+        documents_with_title: &[&'m Markdown],
+        cited_headings: &CitedHeadings,
     ) -> Vec<&'m Markdown> {
-        let is_deployed = self.discovered.iter().any(|redis| is_named_after(redis, system));
+        let has_manifests_with_its_name =
+            self.discovered.iter().any(|redis| is_named_after(redis, system));
         let mut documents = Vec::new();
-        for (title, headings) in outlines {
+        for (title, headings) in cited_headings {
             let section_count = |document: &Markdown| count_sections(document, headings);
             // Section 0 is the document's first heading.
             let has_exact_title = |document: &Markdown| document.find(title).contains(&0);
             let candidates =
-                with_title.iter().copied().filter(|document| document.has_title(title));
+                documents_with_title.iter().copied().filter(|document| document.has_title(title));
+            // This takes the first of the documents with the most sections; `max_by_key` would take
+            // the last.
             let Some(best) = candidates.min_by_key(|document| {
                 Reverse((section_count(document), has_exact_title(document)))
             }) else {
                 continue;
             };
-            if is_deployed || has_exact_title(best) || section_count(best) * 2 >= headings.len() {
+
+            let has_half_of_sections = section_count(best) * 2 >= headings.len();
+            if has_manifests_with_its_name || has_exact_title(best) || has_half_of_sections {
                 documents.push(best);
             }
         }
@@ -155,15 +165,19 @@ impl<'f> SystemSearch<'f> {
     ) -> Option<&'f DiscoveredRedis<'f>> {
         let document_path = canonical_path(&documents.first()?.path);
         let links = ManifestLinks::in_documents(documents.iter().copied());
-        let is_asked_for = user_named_documents || is_below_any(&document_path, self.paths);
+        let user_pointed_at_documents =
+            user_named_documents || is_below_any(&document_path, self.paths);
 
         let mut ranked = Vec::new();
         for redis in self.discovered {
             let has_name = is_named_after(redis, system);
             let link_count = links.count(&redis.files());
+            // A Redis without the system's name counts only if the documents link it or the user
+            // pointed at them, and if it is not named after another built-in system.
             let is_named_after_any_system =
                 self.built_ins.systems().any(|other| is_named_after(redis, other));
-            let may_be_meant = !is_named_after_any_system && (is_asked_for || link_count > 0);
+            let may_be_meant =
+                !is_named_after_any_system && (user_pointed_at_documents || link_count > 0);
             if !has_name && !may_be_meant {
                 continue;
             }
@@ -187,34 +201,33 @@ impl<'f> SystemSearch<'f> {
         ranked.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, redis)| redis)
     }
 
-    /// Returns the paths to use as the system's manifests.
-    ///
-    /// For a Kustomize overlay, that is the folder that also holds its base, provided that this
-    /// folder has the kustomization that the system applies. Otherwise they are the paths of the
+    /// Returns the paths to use as the system's manifests. Normally they are the paths of the
     /// Redis.
+    ///
+    /// For a Kustomize overlay such as `k8s/overlays/prod`, it is the folder that also holds its
+    /// base, here `k8s`. That folder must be within the user's paths, and must have the
+    /// kustomization that the system applies.
     fn manifest_paths(&self, system: &BuiltIn, redis: &DiscoveredRedis<'_>) -> Vec<PathBuf> {
         let candidate = &redis.deployment.candidate;
-        if candidate.kind == CandidateKind::Kustomization {
-            let common_folder = kustomize_root_under(candidate.path(), BaseFolder::CURRENT);
-            if is_below_any(&common_folder, self.paths)
-                && kustomization_in(
-                    &common_folder.join(system.entry_kustomization),
-                    BaseFolder::CURRENT,
-                )
-                .is_some()
-            {
-                return vec![relative(
-                    &canonical_path(Path::new(".")),
-                    &canonical_path(&common_folder),
-                )];
-            }
+        if candidate.kind != CandidateKind::Kustomization {
+            return redis.paths();
         }
-        redis.paths()
+
+        let common_folder = kustomize_root_under(candidate.path(), BaseFolder::CURRENT);
+        let applied_folder = common_folder.join(system.entry_kustomization);
+        let is_usable = is_below_any(&common_folder, self.paths)
+            && kustomization_in(&applied_folder, BaseFolder::CURRENT).is_some();
+        if !is_usable {
+            return redis.paths();
+        }
+
+        let current_folder = canonical_path(Path::new("."));
+        vec![relative(&current_folder, &canonical_path(&common_folder))]
     }
 }
 
 /// Orders the candidates for a system's Redis. The least is the best, and earlier fields weigh
-/// more.
+/// more. So a plain field is better if it is false, and a `Reverse` field if it is true or large.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct SystemRedisRank {
     is_compose: bool,
@@ -233,16 +246,16 @@ fn count_sections(document: &Markdown, headings: &BTreeSet<String>) -> usize {
 
 /// Reads the feature files in the folder `features`, and collects the headings that they cite.
 fn outlines(features: &Path) -> anyhow::Result<CitedHeadings> {
-    let mut outlines = CitedHeadings::new();
+    let mut headings_by_title = CitedHeadings::new();
     for guarantee in Document::read_all(features)?.iter().flat_map(|feature| &feature.guarantees) {
         let Some(citation) = guarantee.citation() else { continue };
         let Some(title) = citation.document else { continue };
-        outlines
+        headings_by_title
             .entry(title)
             .or_default()
             .extend(citation.sections.into_iter().map(|section| section.heading));
     }
-    Ok(outlines)
+    Ok(headings_by_title)
 }
 
 /// Whether the system's name is a word in the namespace or in the path of the Redis.

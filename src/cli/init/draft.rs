@@ -67,6 +67,7 @@ pub(super) enum RuleBody {
 }
 
 /// Returns the Rules in the order of the document. Sections with the same scenario share a Rule.
+/// `topology` says how the user's Redis is set up, for example whether it has Sentinels.
 pub(super) fn rules(document: &Markdown, topology: ExampleTopology) -> Vec<DraftedRule> {
     let mut rules: Vec<DraftedRule> = Vec::new();
     // `None` is the text before the first heading.
@@ -97,7 +98,8 @@ fn add_or_merge(rules: &mut Vec<DraftedRule>, rule: DraftedRule) {
     existing.sources.extend(rule.sources);
 }
 
-/// Returns the heading of a section, after as many parent headings as make it unique.
+/// Returns the heading of a section, after as many parent headings as make it unique:
+/// `Operations > Backup`. If none do, it returns the heading alone.
 fn citation(document: &Markdown, section_index: usize) -> String {
     let mut cited = quotable_heading(document, section_index);
     for parent in document.self_and_ancestors(Some(section_index)).skip(1) {
@@ -144,8 +146,11 @@ impl MentionedServer {
         }
     }
 
-    /// Returns the server of the nearest heading that names one; `None` if it names Redis and
-    /// another server. The default is Redis, because the user chose the document.
+    /// Returns the server of the nearest heading that names one. The default is Redis, because the
+    /// user chose the document. The document's title does not override that default.
+    ///
+    /// Returns `None` under a heading such as "Redis and PostgreSQL". A statement there counts only
+    /// if it names its server itself.
     fn in_section(document: &Markdown, section_index: Option<usize>) -> Option<Self> {
         for ancestor in document.self_and_ancestors(section_index) {
             match Self::in_text(&document.sections[ancestor].heading) {
@@ -181,6 +186,9 @@ fn deserves_draft(statement: &DocumentStatement, is_hypothetical: bool) -> bool 
     let is_specific = is_firm || has_number;
     let has_weak_topic = words.has(WEAK_TOPICS) || lead.has(TOPICS);
     let has_topic = words.has(TOPICS) || (is_specific && has_weak_topic);
+
+    // A claim states a fact, and gives no advice. Under a heading such as "Recommendations", it
+    // must also have a firm word.
     let is_binding = if is_hypothetical {
         is_firm && statement.is_claim
     } else {
@@ -192,13 +200,15 @@ fn deserves_draft(statement: &DocumentStatement, is_hypothetical: bool) -> bool 
 /// Returns the words of a section's heading and its parent headings; `None` if the section is
 /// ignored.
 fn heading_path(document: &Markdown, section_index: Option<usize>) -> Option<Words> {
-    // The document's title names its subject, whatever other words it has.
+    // The document's title is left out. Otherwise a title such as "Redis reference" would cause
+    // every section to be ignored.
     let headings: Vec<&str> = document
         .self_and_ancestors(section_index)
         .filter(|index| !document.is_title(*index))
         .map(|index| document.sections[index].heading.as_str())
         .collect();
     let words = Words::new(&headings.join(" "));
+    // "Plan" counts only as a whole heading, so that "Recovery plan" is still read.
     let is_plan = headings.iter().any(|heading| heading.eq_ignore_ascii_case("plan"));
     if words.has(IGNORED_HEADINGS) || is_plan { None } else { Some(words) }
 }
@@ -209,9 +219,12 @@ fn section_rules(
     section_index: Option<usize>,
     topology: ExampleTopology,
 ) -> Vec<DraftedRule> {
-    let Some(path_words) = heading_path(document, section_index) else { return Vec::new() };
-    let is_hypothetical = path_words.has(HYPOTHETICAL_HEADINGS);
-    let is_factual = !is_hypothetical && !path_words.has(NEGATIONS);
+    let Some(words_of_all_headings) = heading_path(document, section_index) else {
+        return Vec::new();
+    };
+    let is_hypothetical = words_of_all_headings.has(HYPOTHETICAL_HEADINGS);
+    // Under a heading such as "What we do not guarantee", a statement must not become a scenario.
+    let is_factual = !is_hypothetical && !words_of_all_headings.has(NEGATIONS);
     let section_server = MentionedServer::in_section(document, section_index);
 
     let section = section_index.map(|index| &document.sections[index]);
@@ -221,7 +234,8 @@ fn section_rules(
 
     let mut section_statements = statements(text);
     let has_code = section_statements.iter().any(|statement| statement.is_code);
-    // A heading such as `maxmemory-policy: allkeys-lru` states a setting.
+    // A heading such as `maxmemory-policy: allkeys-lru` states a setting. So the heading of a
+    // section that has any content is read too, as if it were a block of code.
     if !section_statements.is_empty() {
         for statement in statements(&heading_text) {
             section_statements.push(DocumentStatement { is_code: true, ..statement });
@@ -229,12 +243,14 @@ fn section_rules(
     }
 
     let mut rules = Vec::new();
-    let mut untested = Vec::new();
-    let mut server = None;
+    let mut draft_statements = Vec::new();
+    let mut statement_server = None;
     for statement in section_statements.iter().filter(|statement| !statement.is_plan) {
-        server = MentionedServer::in_statement(statement, server);
-        let is_only_about_redis = match server.or(section_server) {
+        statement_server = MentionedServer::in_statement(statement, statement_server);
+        let is_only_about_redis = match statement_server.or(section_server) {
             Some(MentionedServer::Redis) => true,
+            // A block of code may configure several servers. A word such as `maxmemory` in it
+            // still belongs to Redis.
             Some(MentionedServer::Both) => statement.is_code && statement.words.has(REDIS_TERMS),
             Some(MentionedServer::Other) | None => continue,
         };
@@ -245,7 +261,7 @@ fn section_rules(
         };
 
         if scenarios.is_empty() && deserves_draft(statement, is_hypothetical) {
-            untested.push(statement.text.clone());
+            draft_statements.push(statement.text.clone());
         }
         for scenario in scenarios {
             let sources = vec![describe_source(statement, &heading_text)];
@@ -257,20 +273,21 @@ fn section_rules(
         }
     }
 
-    // Commands under such a heading promise that they work.
+    // A section "Backup" may consist of commands alone. It still promises that they work, and so
+    // gets a draft.
     let is_procedure =
         heading_words.has("backup*|restor*|failover|scaling|recovery|tls") && has_code;
     let concerns_redis = section_server == Some(MentionedServer::Redis) || is_about_redis(text);
-    let has_rule = !rules.is_empty() || !untested.is_empty();
+    let has_rule = !rules.is_empty() || !draft_statements.is_empty();
     if is_procedure && concerns_redis && !has_rule {
-        untested.push(format!("The commands of the section {heading_text} work"));
+        draft_statements.push(format!("The commands of the section {heading_text} work"));
     }
 
-    if !untested.is_empty() {
+    if !draft_statements.is_empty() {
         rules.push(DraftedRule {
             sections: Vec::new(),
             sources: Vec::new(),
-            body: RuleBody::Draft(untested),
+            body: RuleBody::Draft(draft_statements),
         });
     }
     rules

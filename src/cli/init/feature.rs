@@ -48,6 +48,8 @@ pub(super) fn for_use(start_step: &str, usage: &RedisUsage) -> String {
         _ => {}
     }
 
+    // A connection has a `dial` if a test can try it, and an `unknown` if the manifests do not show
+    // whether it works.
     let has_testable_connection =
         usage.connections.iter().any(|connection| connection.dial.is_some());
     let are_all_connections_understood =
@@ -79,6 +81,9 @@ fn survival_scenarios(start_step: &str, data: &str) -> String {
 
 /// Returns the feature for the documents, and a summary for the user. The feature is `None` if the
 /// documents guarantee nothing.
+///
+/// `topology` says how the Redis is set up, and `redactor` removes secrets from the quoted
+/// statements.
 pub(super) fn for_documents(
     documents: &[Markdown],
     start_step: &str,
@@ -102,7 +107,9 @@ pub(super) fn for_documents(
             ));
         }
     }
-    ((rule_number > 0).then_some(text), summary)
+
+    let feature = if rule_number > 0 { Some(text) } else { None };
+    (feature, summary)
 }
 
 /// Appends the number of Rules to `summary`, and the headings that are too ambiguous to cite.
@@ -135,8 +142,8 @@ fn summarize(document: &Markdown, rules: &[DraftedRule], summary: &mut String) {
     }
 }
 
-/// Returns the name by which Rules cite a document: its path, or its first heading if the path
-/// also matches another document.
+/// Returns the name by which Rules cite a document. That is its path, unless the path also matches
+/// another document, as `redis.md` matches `docs/redis.md`. Then it is the first heading.
 fn title(document: &Markdown, documents: &[Markdown]) -> String {
     let path = document.path.display().to_string();
     let is_ambiguous =
@@ -184,8 +191,8 @@ fn render_rule(
     }
 }
 
-/// Quotes statements as Gherkin comments. In the description of a Rule, a line could be mistaken
-/// for a keyword or a citation.
+/// Quotes statements as Gherkin comments. They are not put into the description of the Rule, where
+/// a line could be mistaken for a keyword or a citation.
 fn comments(label: &str, statements: &[String], redactor: &Redactor) -> String {
     let mut text = String::new();
     for statement in statements {
@@ -194,7 +201,7 @@ fn comments(label: &str, statements: &[String], redactor: &Redactor) -> String {
     text
 }
 
-/// Cuts a long statement, and removes the final punctuation of a short one.
+/// Cuts a long statement. A short one loses its final full stop, and a final colon becomes ` …`.
 fn shorten(statement: &str) -> String {
     if let Some((end, _)) = statement.char_indices().nth(MAX_QUOTE_LENGTH) {
         return format!("{}…", &statement[..end]);

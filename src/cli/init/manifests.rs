@@ -59,11 +59,15 @@ fn plain_files(redis: &DiscoveredRedis<'_>) -> Option<BTreeSet<PathBuf>> {
     }
     let files: BTreeSet<PathBuf> =
         manifest_set.objects.iter().map(|object| canonical_path(&object.place.file)).collect();
-    files.iter().all(|file| ManifestFile::read(file).is_some()).then_some(files)
+    let are_all_plain = files.iter().all(|file| ManifestFile::read(file).is_some());
+    are_all_plain.then_some(files)
 }
 
 /// Chooses the files of a system. If two files define one object differently, the one that the
 /// documents apply or name wins.
+///
+/// `links` has the files that the user's documents mention (`named`), and those that their
+/// `kubectl` commands apply (`applied`).
 fn choose(
     redis_file: &Path,
     deployment_files: &BTreeSet<PathBuf>,
@@ -73,7 +77,7 @@ fn choose(
     let is_applied = |file: &Path| links.applied.iter().any(|applied| applied == file);
     let documents_apply_redis = is_applied(redis_file);
 
-    // Earlier candidates win.
+    // If two candidates conflict, the earlier one is chosen.
     let mut candidates = vec![redis_file];
     if documents_apply_redis {
         candidates.extend(links.applied.iter().map(PathBuf::as_path));
@@ -84,15 +88,21 @@ fn choose(
 
     let mut chosen: Vec<ManifestFile> = Vec::new();
     for file in candidates.into_iter().filter_map(ManifestFile::read) {
-        // A Redis or Sentinel that the documents do not apply is an alternative setup, unless the
-        // documents do not say what to apply.
-        let may_have_servers = if documents_apply_redis {
+        // If the documents apply `redis.yaml`, then a `redis-ha.yaml` beside it that they do not
+        // apply is an alternative setup. If they do not say what to apply, each Redis and Sentinel
+        // of the deployment belongs to the setup.
+        let is_part_of_setup = if documents_apply_redis {
             is_applied(&file.path)
         } else {
             deployment_files.contains(&file.path)
         };
-        let has_other_servers = file.has_servers && !may_have_servers;
-        if !has_other_servers && !chosen.iter().any(|other| other.conflicts_with(&file)) {
+        let is_alternative_setup = file.has_servers && !is_part_of_setup;
+        if is_alternative_setup {
+            continue;
+        }
+
+        let has_conflict = chosen.iter().any(|other| other.conflicts_with(&file));
+        if !has_conflict {
             chosen.push(file);
         }
     }

@@ -111,7 +111,8 @@ struct ExampleRedis<'f> {
     /// The shortest name that no other Redis of its system has.
     name: String,
     topology: ExampleTopology,
-    /// The YAML lines of the key `start` of its system.
+    /// The YAML lines of the key `start` of its system, which lists the workloads that start beside
+    /// Redis.
     start_yaml: String,
 }
 
@@ -126,6 +127,7 @@ impl Init {
         let names = self.new_names();
         let feature_file = Path::new(&names.feature_file);
         let config_file = arguments.config.as_deref().unwrap_or(Path::new(FILE));
+        // An existing config file may already name the feature file that is written below.
         let config = Config::find_with_unwritten_feature(
             arguments.config.as_deref(),
             Some(feature_file),
@@ -164,21 +166,23 @@ impl Init {
             self.choose_example(candidates, &ManifestLinks::in_documents(&documents), &config)?;
 
         let mut system_entries = self.built_in_entries(&built_in_systems, &config);
+        // An existing config file is never edited. The user must add the entries by hand if they
+        // are for a built-in system or for drafted Rules. Otherwise they are only a suggestion.
         let are_entries_needed =
             !system_entries.is_empty() || (example.is_some() && !documents.is_empty());
         if let Some(example) = &example {
             system_entries += &self.example_entry(example, &names, &documents, &config);
         }
-        let mut out = String::new();
+        let mut output = String::new();
         let wrote_config = write_config(
             config_file,
             &uses_yaml(&discovered, &redactor),
             &system_entries,
             are_entries_needed,
-            &mut out,
+            &mut output,
         )?;
         for line in built_in_systems.iter().map(DocumentedSystem::summary).chain(hints) {
-            let _ = writeln!(out, "{}", escape_ci_commands(&line));
+            let _ = writeln!(output, "{}", escape_ci_commands(&line));
         }
 
         if let Some(example) = &example {
@@ -188,24 +192,27 @@ impl Init {
                 &documents,
                 deployment_count,
                 &redactor,
-                &mut out,
+                &mut output,
             )?;
         } else if built_in_systems.is_empty() || !documents.is_empty() {
-            out.push_str(
+            // A feature was due: no built-in system was found, or some documents belong to none.
+            output.push_str(
                 "No feature was written: no Redis here can be read from one path. Name its path: \
                  `init PATH`.\n",
             );
         }
 
         let mut systems: Vec<&str> = built_in_systems.iter().map(|system| system.name).collect();
+        // Suggest `verify my-redis` only if the config file has that system, or the user was asked
+        // to add it.
         let has_entry =
             wrote_config || are_entries_needed || config.systems.own.contains_key(&names.system);
         if example.is_some() && has_entry {
             systems.push(&names.system);
         }
-        out += &self.next_commands(config_file, &systems);
-        out += &job::text(arguments.config.as_deref())?;
-        print(&out)?;
+        output += &self.next_commands(config_file, &systems);
+        output += &job::text(arguments.config.as_deref())?;
+        print(&output)?;
         Ok(Exit::Conformant)
     }
 
@@ -240,6 +247,8 @@ impl Init {
                 .filter(|redis| !built_in.iter().any(|system| system.covers(redis)))
                 .collect();
         }
+
+        // If built-in systems cover all named documents, no feature is needed.
         if documents_to_draft.is_empty() { Vec::new() } else { discovered.iter().collect() }
     }
 
@@ -296,20 +305,20 @@ impl Init {
     /// Chooses the Redis for the new feature: the one that the documents link, or else the one with
     /// the most connections.
     ///
-    /// A candidate counts only if it is still found when its manifests are loaded the way a
-    /// system's manifests are.
+    /// Each candidate is loaded again from just the paths that the config file would get. It counts
+    /// only if its Redis is still found then.
     fn choose_example<'f>(
         &self,
-        mut ranked: Vec<&'f DiscoveredRedis<'f>>,
+        mut candidates: Vec<&'f DiscoveredRedis<'f>>,
         links: &ManifestLinks,
         config: &Config,
     ) -> Result<Option<ExampleRedis<'f>>, CommandError> {
-        ranked.sort_by_cached_key(|redis| ExampleRank::new(redis, links));
+        candidates.sort_by_cached_key(|redis| ExampleRank::new(redis, links));
         let chart_options = self.charts.charts().options(&self.values, &[], config);
         let options = LoadOptions::new(chart_options, Trust::inherited());
         let runtime = runtime()?;
 
-        for redis in ranked {
+        for redis in candidates {
             for manifests in SystemManifests::choices(redis, links) {
                 let deployment = runtime.block_on(Box::pin(
                     DeploymentCandidate::from_paths(&manifests.paths, &options).load(&options),
@@ -359,7 +368,8 @@ impl Init {
         };
         let charts = self.charts.charts();
         let set: Vec<String> = charts.set.iter().map(|set| charts.secrets.redacted(set)).collect();
-        let secret_comment = if set == charts.set { "" } else { SECRET_OMITTED };
+        let has_redacted_secret = set != charts.set;
+        let secret_comment = if has_redacted_secret { SECRET_OMITTED } else { "" };
         let keys = [
             ("manifests", manifests),
             ("with", path_list(with)),
@@ -394,16 +404,21 @@ fn discover_redis<'d>(
     for deployment in deployments {
         discovered.extend(DiscoveredRedis::in_deployment(deployment, config, redactor));
     }
-    if discovered.iter().any(|redis| redis.usage.development != Some(Development::Named)) {
-        discovered.retain(|redis| redis.usage.development != Some(Development::Named));
+
+    let is_for_production =
+        |redis: &DiscoveredRedis<'_>| redis.usage.development != Some(Development::Named);
+    if discovered.iter().any(is_for_production) {
+        discovered.retain(is_for_production);
     }
     discovered
 }
 
-/// Orders the candidates for the example. The least is the best, and earlier fields weigh more.
+/// Orders the candidates for the example. The least is the best, and earlier fields weigh more. So
+/// a plain field is better if it is false or small, and a `Reverse` field if it is true or large.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ExampleRank {
-    /// The position of its file among the files that the documents apply.
+    /// The position of its file among the files that the `kubectl` commands of the documents apply.
+    /// It is `usize::MAX`, and so last, if they do not apply it.
     apply_order: usize,
     /// Whether the documents name the file of its workload.
     is_named: Reverse<bool>,
@@ -484,12 +499,12 @@ impl<'d> DiscoveredRedis<'d> {
 impl<'f> ExampleRedis<'f> {
     /// Returns `None` if `set` lacks the Redis, or if the Redis has no unique name there.
     fn new(
-        found: &'f DiscoveredRedis<'f>,
+        discovered: &'f DiscoveredRedis<'f>,
         manifests: SystemManifests,
         set: &ManifestSet,
         roles: &Roles,
     ) -> Option<Self> {
-        let key = &found.workload;
+        let key = &discovered.workload;
         let redis = roles.redis.iter().find(|redis| redis.server.id.workload == *key)?;
 
         let others: Vec<_> = roles
@@ -515,7 +530,13 @@ impl<'f> ExampleRedis<'f> {
             is_cluster: redis.is_cluster(),
             is_compose: set.get(key)?.is_of_compose(),
         };
-        Some(Self { redis: found, manifests, name, topology, start_yaml: start::key(set, roles) })
+        Some(Self {
+            redis: discovered,
+            manifests,
+            name,
+            topology,
+            start_yaml: start::key(set, roles),
+        })
     }
 
     /// Writes the feature file unless it exists, and appends the messages for the user to `out`.
@@ -527,12 +548,14 @@ impl<'f> ExampleRedis<'f> {
         redactor: &Redactor,
         out: &mut String,
     ) -> Result<(), CommandError> {
+        // As a JSON value, the name is printed in quotes.
         let start_step = format!("Given Redis {} runs", Value::from(self.name.as_str()));
         let (drafted, summary) =
             feature::for_documents(documents, &start_step, self.topology, redactor);
         let text = drafted.unwrap_or_else(|| feature::for_use(&start_step, &self.redis.usage));
 
-        if write_if_absent(file, &text, out)? && !documents.is_empty() {
+        let was_written = write_if_absent(file, &text, out)?;
+        if was_written && !documents.is_empty() {
             let hint =
                 if deployment_count > 1 { " For another deployment, run `init PATH`." } else { "" };
             let workload = self.redis.workload.to_string();
@@ -559,8 +582,10 @@ fn relative_to_config(path: &Path, config: &Config) -> String {
     }
 }
 
-/// Writes the config file. If it exists, reports in `out` what it would hold: only the systems if
-/// `are_entries_needed`, or else everything. Returns whether it wrote the file.
+/// Writes the config file, unless it exists. Returns whether it wrote the file.
+///
+/// For an existing file, `out` gets the text that the user may add: only the systems if
+/// `are_entries_needed`, or else everything.
 fn write_config(
     file: &Path,
     uses: &str,

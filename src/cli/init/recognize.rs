@@ -36,6 +36,17 @@ pub(super) struct RedisClaim<'c> {
     pub(super) topology: ExampleTopology,
 }
 
+/// Whether a claim affirms or denies something, such as that data survives.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stance {
+    /// "Data survives a restart."
+    Affirmed,
+    /// "Data does not survive a restart."
+    Denied,
+    /// The phrase is absent, the clauses disagree, or there is a double negation.
+    Unclear,
+}
+
 /// Phrases that introduce an upper limit, as in "within 30 seconds".
 const LIMITS: &str = "within|under|at most|up to|less than|no more than|not more than|maximum|max";
 const RESTARTS: &str =
@@ -97,25 +108,32 @@ impl RedisClaim<'_> {
         rules.extend(self.failover());
         rules.extend(self.login());
         rules.extend(self.exposure());
+        // A mention of eviction is vague, so it counts only if nothing more exact was recognized,
+        // such as the policy `allkeys-lru`.
         if rules.is_empty() {
             rules.extend(self.eviction());
         }
         rules
     }
 
-    /// Looks at the clauses that have one of these phrases. Returns `Some(true)` if they affirm it,
-    /// and `Some(false)` if they deny it.
-    ///
-    /// Returns `None` if no clause has one, the clauses disagree, or there is a double negation.
-    fn affirms(&self, phrases: &str) -> Option<bool> {
+    /// Judges the clauses that have one of these phrases by their number of negations.
+    fn stance_on(&self, phrases: &str) -> Stance {
         let clauses = self.statement.clauses();
         let matching = clauses.iter().filter(|clause| clause.has(phrases));
-        let negation_count = unanimous(matching.map(|clause| clause.count(NEGATIONS)))?;
+        let negation_count = unanimous(matching.map(|clause| clause.count(NEGATIONS)));
         match negation_count {
-            0 => Some(true),
-            1 => Some(false),
-            _ => None,
+            Some(0) => Stance::Affirmed,
+            Some(1) => Stance::Denied,
+            _ => Stance::Unclear,
         }
+    }
+
+    fn affirms(&self, phrases: &str) -> bool {
+        self.stance_on(phrases) == Stance::Affirmed
+    }
+
+    fn denies(&self, phrases: &str) -> bool {
+        self.stance_on(phrases) == Stance::Denied
     }
 
     fn has(&self, phrases: &str) -> bool {
@@ -145,6 +163,7 @@ impl RedisClaim<'_> {
             faults.push("killed");
         }
         if !is_crash || self.has("restart*|reboot*|reschedul*|recreat*|redeploy*|delet*") {
+            // A restart keeps the container in Compose, whereas Kubernetes replaces the pod.
             let is_compose_restart = self.topology.is_compose && self.has("restart*");
             faults.push(if is_compose_restart { "terminated" } else { "deleted" });
         }
@@ -162,14 +181,17 @@ impl RedisClaim<'_> {
         let is_off_topic = restart_target == RestartTarget::Other
             || is_about_other_things
             || is_about_other_faults;
-        if is_off_topic || self.has("need*|requir*|necessary|but|changed|only") {
+        // "No persistence is needed" and "Only sessions survive" say nothing about all the data.
+        let is_qualified = self.has("need*|requir*|necessary|but|changed|only");
+        if is_off_topic || is_qualified {
             return None;
         }
 
         if self.has(LOSS)
             && let Some(time) = self.statement.words.time_after(LIMITS)
         {
-            // Without such words, the time may measure something else.
+            // The time must measure the loss, as in "at most 5 seconds of writes". In "back within
+            // 30 seconds without data loss" it measures the outage.
             if !self.has("ms of|s of|second of|seconds of|minute of|minutes of|worth of") {
                 return None;
             }
@@ -179,37 +201,50 @@ impl RedisClaim<'_> {
         }
 
         let redis_restarts = restart_target == RestartTarget::Redis;
-        if self.says_data_survives(redis_restarts)? {
-            self.no_loss(fault, redis_restarts)
-        } else {
-            self.total_loss(fault)
+        match self.says_data_survives(redis_restarts) {
+            Stance::Affirmed => self.no_loss(fault, redis_restarts),
+            Stance::Denied => self.total_loss(fault),
+            Stance::Unclear => None,
         }
     }
 
-    /// Whether the claim says that data survives or that it is lost; `None` if that is unclear.
-    fn says_data_survives(&self, redis_restarts: bool) -> Option<bool> {
+    /// Finds out whether the claim says that data survives. It may say so directly, or by denying
+    /// that data is lost.
+    fn says_data_survives(&self, redis_restarts: bool) -> Stance {
+        // Without a restart of Redis, words such as "kept" and "lost" may be about anything. Only a
+        // statement such as "Persistence is disabled" counts then.
         let survival_phrases = if redis_restarts {
             "persist*|surviv*|durable|kept|preserved|retained"
         } else {
             "persistence|persistent*"
         };
 
-        let survives = self.affirms(survival_phrases);
-        if self.has(survival_phrases) && survives.is_none() {
-            return None;
+        let survival = self.stance_on(survival_phrases);
+        let loss = if redis_restarts { self.stance_on(LOSS) } else { Stance::Unclear };
+
+        // If the claim mentions either one in a way that we cannot judge, do not guess.
+        if self.has(survival_phrases) && survival == Stance::Unclear {
+            return Stance::Unclear;
         }
-        let is_lost = if redis_restarts { self.affirms(LOSS) } else { None };
-        if self.has(LOSS) && is_lost.is_none() {
-            return None;
+        if self.has(LOSS) && loss == Stance::Unclear {
+            return Stance::Unclear;
         }
 
-        let answers = [survives, is_lost.map(|is_lost| !is_lost)];
-        unanimous(answers.into_iter().flatten())
+        let suggests_survival = survival == Stance::Affirmed || loss == Stance::Denied;
+        let suggests_loss = survival == Stance::Denied || loss == Stance::Affirmed;
+        if suggests_survival && !suggests_loss {
+            Stance::Affirmed
+        } else if suggests_loss && !suggests_survival {
+            Stance::Denied
+        } else {
+            Stance::Unclear
+        }
     }
 
     /// Returns the Rule that acknowledged writes survive `fault`, if the claim clearly says so.
     fn no_loss(&self, fault: &str, redis_restarts: bool) -> Option<RecognizedRule> {
-        // A heading such as "Persistence" claims nothing.
+        // The bare word "Persistence", as in a heading, claims nothing. The statement must also
+        // name a restart, or say that persistence is on or where the data is stored.
         let is_stated = redis_restarts
             || self
                 .has("enabl*|persistent storage|persistent volume*|persistentvolume*|pvc|aof|rdb");
@@ -249,7 +284,7 @@ impl RedisClaim<'_> {
 
     /// Recognizes a save rule, such as "snapshots every 60 seconds if 10000 keys changed".
     fn snapshots(&self) -> Option<RecognizedRule> {
-        if self.affirms("snapshot*|rdb") != Some(true) {
+        if !self.affirms("snapshot*|rdb") {
             return None;
         }
 
@@ -262,6 +297,7 @@ impl RedisClaim<'_> {
         let seconds_per_unit = if unit.starts_with("minute") { 60 } else { 1 };
         let seconds = number.parse::<u64>().ok()? * seconds_per_unit;
 
+        // The count is the word just before the noun, as in "10000 keys".
         let mentions = words.around("key|keys|changes|writes");
         let counts =
             mentions.iter().filter_map(|mention| mention.before.first()?.parse::<u32>().ok());
@@ -279,20 +315,22 @@ impl RedisClaim<'_> {
     /// Recognizes an automatic failover, with or without a time limit.
     fn failover(&self) -> Option<RecognizedRule> {
         let phrases = "failover|fail over|fails over|promot*|takes over|take over|new master";
-        let is_promised = self.affirms(phrases) == Some(true);
+        let is_promised = self.affirms(phrases);
         let can_fail_over = self.topology.has_sentinels || self.topology.is_cluster;
         let is_manual = self.has("manual*|by hand") || self.heading.has("manual*");
         if !is_promised || !can_fail_over || is_manual {
             return None;
         }
 
+        // In "a failure is detected within 5 seconds", the time is not that of the whole failover.
         let stated_time = if self.has("detect*|timeout") {
             None
         } else {
             self.statement.words.time_after(&format!("{LIMITS}|in"))
         };
-        let within = stated_time.as_ref().map(|time| format!(" within {time}")).unwrap_or_default();
-        let time = match stated_time {
+        let limit_in_name =
+            stated_time.as_ref().map(|time| format!(" within {time}")).unwrap_or_default();
+        let limit_in_step = match stated_time {
             Some(time) => time.to_string(),
             None if self.topology.has_sentinels => {
                 "the time that the Sentinel settings allow".to_owned()
@@ -300,9 +338,11 @@ impl RedisClaim<'_> {
             None => "2 minutes".to_owned(),
         };
         Some(RecognizedRule::new(
-            format!("A replica takes over{within} when the master is stopped"),
+            format!("A replica takes over{limit_in_name} when the master is stopped"),
             "The master is stopped",
-            format!("When the master is stopped\nThen another Redis is master within {time}"),
+            format!(
+                "When the master is stopped\nThen another Redis is master within {limit_in_step}"
+            ),
         ))
     }
 
@@ -340,12 +380,14 @@ impl RedisClaim<'_> {
 
     /// Recognizes that Redis evicts keys, or that it never does.
     fn eviction(&self) -> Option<RecognizedRule> {
+        // Kubernetes evicts pods, and metrics count evictions. Neither is about the policy of
+        // Redis.
         if self.has("pod|pods|node|nodes|alert*|rate|metric*|total|ttl|expir*|invalidat*") {
             return None;
         }
 
         let policy_step = "the setting \"maxmemory-policy\" of each Redis is";
-        if self.affirms("evict*")? {
+        if self.affirms("evict*") {
             let steps = format!(
                 "Then the setting \"maxmemory\" of each Redis is not \"0\"\nAnd {policy_step} not \
                  \"noeviction\""
@@ -357,11 +399,12 @@ impl RedisClaim<'_> {
             ));
         }
 
-        // "Sessions are never evicted" may rest on a policy that evicts only other keys.
+        // The denial must be about all keys, as in "Redis never evicts". "Sessions are never
+        // evicted" may rest on a policy that evicts only other keys.
         let is_general = self.has(
             "no eviction*|eviction is|never evicts|not evict|nothing is|no key is|no keys are",
         );
-        if !is_general {
+        if !self.denies("evict*") || !is_general {
             return None;
         }
         Some(RecognizedRule::new(
@@ -381,7 +424,7 @@ impl RedisClaim<'_> {
             return None;
         }
 
-        let is_stated = self.affirms(ASKS_FOR_PASSWORD) == Some(true)
+        let is_stated = self.affirms(ASKS_FOR_PASSWORD)
             || (self.has(NEVER_WITHOUT_PASSWORD) && self.has(AUTHENTICATION));
         if !is_stated && !self.implies_password() {
             return None;
@@ -406,11 +449,14 @@ impl RedisClaim<'_> {
             return false;
         }
 
+        // "Clients without a password are refused." The word "without" counts as a negation, so the
+        // refusal may look denied. A real denial is found by "not" or "never" instead.
         let is_refused = self.has("without|unauthenticated")
-            && self.affirms("refus*|reject*|denied|noauth").is_some()
+            && self.stance_on("refus*|reject*|denied|noauth") != Stance::Unclear
             && !self.has("not|never");
+        // "Authentication is enforced."
         let is_required = self.has("requir*|protect*|enabled|enforc*|must|need*")
-            && self.affirms(AUTHENTICATION) == Some(true)
+            && self.affirms(AUTHENTICATION)
             && !self.has(NEGATIONS);
         is_refused || is_required
     }
@@ -423,14 +469,15 @@ impl RedisClaim<'_> {
 
         let internal_only = "internal only|only internal*|cluster internal|only within the \
                              cluster|only inside the cluster";
-        let is_only_from_inside = self.has("only")
-            && self.affirms("from within the cluster|from inside the cluster") == Some(true);
-        let is_internal = self.affirms(internal_only) == Some(true) || is_only_from_inside;
+        let is_only_from_inside =
+            self.has("only") && self.affirms("from within the cluster|from inside the cluster");
+        let is_internal = self.affirms(internal_only) || is_only_from_inside;
 
+        // "Redis is not exposed" is about the outside, but "not exposed to other namespaces" is
+        // not.
         let is_about_outside = self.has("outside|extern*|public*|internet|host")
             || self.statement.words.all().last() == Some(&"exposed");
-        let is_closed =
-            is_about_outside && self.affirms("expos*|publish*|reachable|accessible") == Some(false);
+        let is_closed = is_about_outside && self.denies("expos*|publish*|reachable|accessible");
         if !is_internal && !is_closed {
             return None;
         }
@@ -490,17 +537,21 @@ fn is_restart_of_redis(mention: &WordContext<'_>) -> bool {
         "a|an|the|its|is|are|gets|s|pod|pods|container|containers|process|instance|deleted|or";
     const REDIS: &str = "redis|valkey|it|master";
 
-    // "a restart of the shop"
+    // The thing that restarts may follow, as in "a restart of the shop".
     if let ["of", rest @ ..] = mention.after.as_slice()
         && let Some(object) = rest.iter().find(|word| !matches_any(word, FILLERS))
     {
         return matches_any(object, REDIS);
     }
 
+    // Otherwise it comes before. `before` lists the nearest word first.
     let mut before = mention.before.iter().copied().filter(|word| !matches_any(word, FILLERS));
     match before.next() {
+        // "A restart loses no data" names nothing else, so it is taken to be about Redis.
         None => true,
+        // "The Redis server restarts" counts, but "the web server restarts" does not.
         Some("server") => before.next().is_some_and(|word| matches_any(word, REDIS)),
+        // "Redis restarts" names Redis, and "across restarts" names nothing else.
         Some(word) => {
             matches_any(word, REDIS)
                 || matches_any(word, "across|on|upon|after|between|at|if|when|every|each|surviv*")
@@ -533,9 +584,12 @@ fn stated_size(mention: &WordContext<'_>, is_code: bool) -> Option<String> {
         return Some(following_size);
     }
 
+    // In code, a size before the name belongs to another setting. `maxmemory-policy` has no size.
     if is_code || after.first() == Some(&"policy") {
         return None;
     }
+
+    // "the 256m maxmemory". `before` lists the nearest word first, so the unit comes first.
     let [unit, number, ..] = mention.before.as_slice() else { return None };
     size(number, unit)
 }

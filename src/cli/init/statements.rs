@@ -64,6 +64,7 @@ fn is_plan(words: &Words) -> bool {
     // For example: "once we have a replica".
     let waits_for_authors =
         conditions.iter().any(|condition| condition.after.first() == Some(&"we"));
+    // For example: "once `maxmemory` is set".
     let waits_for_change = words.has("once|until")
         && words.has("is set|is enabled|is added|is configured|is merged|is in place|lands");
     let is_called_plan = words.has(PLANS) || words.starts_with("plan|goal|idea");
@@ -77,7 +78,8 @@ fn is_hedged(words: &Words) -> bool {
     is_plan(words) || words.has(HEDGES) || has_other_condition
 }
 
-/// Whether the words after an `if` name a fault or contain a number.
+/// Whether the words after an `if` name a fault, as in "if Redis restarts", or contain a number, as
+/// in the save rule "if 10000 keys changed". A scenario can test such a condition.
 fn names_fault(words: &[&str]) -> bool {
     words.iter().any(|word| matches_any(word, FAULTS) || word.parse::<u64>().is_ok())
 }
@@ -103,7 +105,8 @@ struct StatementReader {
     text: String,
     /// The last sentence before the current block.
     last_sentence: String,
-    /// The sentence that introduces each enclosing list.
+    /// The sentence that introduces each enclosing list, such as "We do not offer:". The outermost
+    /// list comes first.
     leads: Vec<String>,
     /// The number of cells read in the current table row.
     cells: usize,
@@ -112,8 +115,9 @@ struct StatementReader {
 }
 
 impl StatementReader {
-    /// Adds a statement. With `is_uncertain`, its context rules out that it is a claim.
-    fn push(&mut self, text: String, kind: TextKind, is_uncertain: bool) {
+    /// Classifies a statement and adds it. `has_uncertain_context` says that its surroundings, such
+    /// as a table that compares options, rule out that it is a claim.
+    fn push(&mut self, text: String, kind: TextKind, has_uncertain_context: bool) {
         let is_code = kind == TextKind::Code;
         let mut leads: Vec<&str> = self.leads.iter().map(String::as_str).collect();
         if is_code {
@@ -127,9 +131,10 @@ impl StatementReader {
         let is_instruction =
             (is_prose && is_instruction(&text)) || leads.iter().any(|lead| is_instruction(lead));
         let is_plan = self.is_open_task || is_plan(&lead) || (is_prose && is_plan(&words));
+        // A negation in the lead, as in "We do not offer:", reverses the items of its list.
         let has_uncertain_lead = is_hedged(&lead) || lead.has(NEGATIONS);
         let has_uncertain_text = is_prose && (is_hedged(&words) || text.ends_with('?'));
-        let is_uncertain = is_uncertain || has_uncertain_lead || has_uncertain_text;
+        let is_uncertain = has_uncertain_context || has_uncertain_lead || has_uncertain_text;
 
         self.statements.push(DocumentStatement {
             text,
@@ -144,14 +149,18 @@ impl StatementReader {
 
     /// Adds each sentence of the current paragraph, list item or table row as a statement.
     fn end_prose(&mut self) {
-        // A table row with a label and several values compares things.
-        let is_comparison = std::mem::take(&mut self.cells) > 2;
-        let mut is_uncertain = is_comparison || self.is_open_task;
+        // A table row with a label and several values, such as `Persistence | no | yes`, compares
+        // options and does not say which one is used.
+        let cells_in_row = std::mem::take(&mut self.cells);
+        let is_comparison = cells_in_row > 2;
+        let mut has_uncertain_context = is_comparison || self.is_open_task;
         for sentence in sentences(&std::mem::take(&mut self.text)) {
-            self.push(sentence.clone(), TextKind::Prose, is_uncertain);
-            // In a paragraph, a condition holds for the sentences after it too.
-            is_uncertain |= is_hedged(&Words::new(&sentence));
+            self.push(sentence.clone(), TextKind::Prose, has_uncertain_context);
+            // A condition holds for the rest of its paragraph too: "You can turn on the volume.
+            // Data then survives a restart."
+            has_uncertain_context |= is_hedged(&Words::new(&sentence));
             self.last_sentence = sentence;
+            // Only the first sentence of an unchecked task is a plan.
             self.is_open_task = false;
         }
     }
@@ -160,8 +169,8 @@ impl StatementReader {
     fn end_code(&mut self) {
         let code = std::mem::take(&mut self.text);
         let lines = code.lines().map(|line| line.split('#').next().unwrap_or_default());
-        let is_uncertain = false;
-        self.push(lines.collect::<Vec<_>>().join("\n"), TextKind::Code, is_uncertain);
+        let has_uncertain_context = false;
+        self.push(lines.collect::<Vec<_>>().join("\n"), TextKind::Code, has_uncertain_context);
     }
 }
 
@@ -187,6 +196,7 @@ pub(super) fn statements(markdown: &str) -> Vec<DocumentStatement> {
                 }
                 reader.cells += 1;
             }
+            // The sentence before a list introduces all its items.
             Event::Start(Tag::List(_)) => {
                 reader.end_prose();
                 reader.leads.push(std::mem::take(&mut reader.last_sentence));
@@ -217,14 +227,15 @@ fn sentences(text: &str) -> Vec<String> {
         .filter(|word| !word.is_empty());
 
     let mut sentences: Vec<String> = Vec::new();
-    let mut has_ended = true;
+    let mut follows_end_mark = true;
     for word in words {
-        let continues_sentence = !has_ended || word.starts_with(char::is_lowercase);
+        // A lower-case word continues the sentence even after a period, as in "approx. one second".
+        let continues_sentence = !follows_end_mark || word.starts_with(char::is_lowercase);
         match sentences.last_mut() {
             Some(sentence) if continues_sentence => sentence.extend([" ", word]),
             _ => sentences.push(word.to_owned()),
         }
-        has_ended = word.ends_with(['.', '!', '?', '。']) && !word.ends_with("e.g.");
+        follows_end_mark = word.ends_with(['.', '!', '?', '。']) && !word.ends_with("e.g.");
     }
     sentences
 }

@@ -8,8 +8,9 @@ use std::fmt;
 pub(super) const NEGATIONS: &str =
     "no|not|never|without|non|nor|neither|cannot|nothing|none|zero|disabl*|off|false|❌|✗";
 
-/// A text as lower-case words, each with a space on both sides. A number and its unit are two
-/// words.
+/// A text as lower-case words, each with a space on both sides, so that a search for a phrase finds
+/// only whole words. Punctuation is dropped, and a number and its unit are two words: "Isn't 1.5s"
+/// becomes `" is not 1.5 s "`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Words(String);
 
@@ -58,6 +59,7 @@ impl fmt::Display for StatedTime {
 
 impl Words {
     pub(super) fn new(text: &str) -> Self {
+        // Spell out what has a meaning but is no word: `<` is a limit, and `❌` is a negation.
         let text = text
             .to_lowercase()
             .replace('’', "'")
@@ -71,14 +73,20 @@ impl Words {
         for (index, &letter) in letters.iter().enumerate() {
             let is_inside_number = word_is_number && is_between_digits(&letters, index);
             match letter {
+                // `10,000` becomes `10000`, and `1.5` stays one word.
                 ',' if is_inside_number => {}
                 '.' if is_inside_number => words.push('.'),
                 _ if letter.is_alphanumeric() || "❌✗".contains(letter) => {
+                    // A letter after a number begins a new word: `30s` becomes `30 s`.
                     if word_is_number && !letter.is_ascii_digit() {
                         words.push(' ');
                         word_is_number = false;
                     }
-                    word_is_number |= letter.is_ascii_digit() && words.ends_with(' ');
+                    // Only a word that begins with a digit is a number, so `k8s` stays whole.
+                    let begins_word = words.ends_with(' ');
+                    if begins_word && letter.is_ascii_digit() {
+                        word_is_number = true;
+                    }
                     words.push(letter);
                 }
                 _ => {
@@ -126,7 +134,8 @@ impl Words {
         contexts
     }
 
-    /// Returns the first time that follows one of these phrases. For a range, returns its end.
+    /// Returns the first duration that follows one of these phrases. For a range such as "within 10
+    /// to 30 seconds" that is its end, because only `30` is followed by a unit.
     pub(super) fn time_after(&self, phrases: &str) -> Option<StatedTime> {
         let contexts = self.around(phrases);
         // A pair is a possible number and its unit. Up to two other words may come before it.

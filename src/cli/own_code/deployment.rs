@@ -47,8 +47,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Deployment {
     /// Sends requests to the running scenario.
     pub(super) requests: UnboundedSender<PendingRequest>,
-    /// The child process that runs the deployment for a plain test; `None` in a Rust step. It is
-    /// dropped after the sender above.
+    /// The child process that runs the deployment for a plain test; `None` in a Rust step. It must
+    /// come after `requests`: dropping it blocks until that sender is gone.
     pub(super) server: Option<FixtureServer>,
 }
 
@@ -64,10 +64,13 @@ impl Deployment {
     /// Runs a step with its keyword, such as `When Redis is killed`. `redis-conformance steps`
     /// lists them.
     ///
-    /// The text may have several steps, each on its own line, and doc strings and tables. A request
-    /// that is meant to fail needs its check in the same call. So does a `When` that
-    /// `at most 2 seconds of acknowledged writes are lost` or `listens again` checks, and a `Given`
-    /// metric needs the `When` that changes it.
+    /// The text may have several steps, each on its own line, and doc strings and tables. Some
+    /// steps must be in the same call:
+    ///
+    /// - A request that is meant to fail, and the `Then` that checks the failure.
+    /// - A `When`, and its check `at most 2 seconds of acknowledged writes are lost` or
+    ///   `listens again`.
+    /// - A `Given` about a metric, and the `When` that changes the metric.
     ///
     /// ```no_run
     /// # async fn test(shop: redis_conformance::Deployment) -> Result<(), redis_conformance::Error> {
@@ -83,7 +86,7 @@ impl Deployment {
         show_notes(self.ask(ScenarioRequest::Steps(text.into())).await?)
     }
 
-    /// The last answer to the last request.
+    /// The answer to the last request that a step sent. Of several answers, it is the last.
     ///
     /// ```no_run
     /// # async fn test(shop: redis_conformance::Deployment) -> Result<(), redis_conformance::Error> {
@@ -99,7 +102,7 @@ impl Deployment {
         self.answers().await?.pop().ok_or_else(Error::unexpected_reply)
     }
 
-    /// All answers to the last request: one for each addressee and repetition, and at least one.
+    /// All answers to the last request: one for each recipient and repetition, and at least one.
     ///
     /// # Errors
     /// No step has sent a request.
@@ -130,8 +133,8 @@ impl Deployment {
     /// A client of the crate `redis` that logs in, and whose every new connection goes to the
     /// current master.
     ///
-    /// A failover closes the connections to the former master. The client needs no TLS: the relay
-    /// speaks it if Redis does.
+    /// A failover closes the connections to the former master. The client needs no TLS: it
+    /// connects to a relay on loopback, which uses TLS if Redis does.
     ///
     /// # Errors
     /// Redis does not run, or it is a Redis Cluster.
@@ -177,7 +180,7 @@ impl Deployment {
         self.send_request(request).await.map_err(Error)
     }
 
-    /// Sends a call to the running scenario, and waits for its reply.
+    /// Sends a request to the running scenario, and waits for its reply.
     pub(super) async fn send_request(&self, request: ScenarioRequest) -> ReplyResult {
         let (reply_sender, reply) = oneshot::channel();
         self.requests.send((request, reply_sender)).map_err(|_| deployment_ended())?;
@@ -185,7 +188,7 @@ impl Deployment {
     }
 }
 
-/// Prints the notes in the reply to a step call to standard error.
+/// Prints the notes in the reply to [`Deployment::step`] to standard error.
 pub(super) fn show_notes(reply: ScenarioReply) -> Result<(), Error> {
     let ScenarioReply::Done(notes) = reply else { return Err(Error::unexpected_reply()) };
     for note in &notes {

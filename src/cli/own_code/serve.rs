@@ -52,11 +52,14 @@ pub(in crate::cli) fn accept(args: &SelectionArgs) -> Result<(), CommandError> {
 /// Serves the deployment until standard input ends.
 pub(in crate::cli) fn run(mut args: SelectionArgs, config: &Config) -> Result<Exit, CommandError> {
     let mut lines = read_input()?;
+    // The first call holds the step that starts the deployment. It comes on standard input, and not
+    // as an argument, because it may contain a password.
     let first_line = lines.blocking_recv().ok_or_else(CommandError::interrupted)?;
     let Ok(ScenarioRequest::Steps(first_step)) = first_line.parse::<ScenarioRequest>() else {
         return Err(CommandError::usage(UNREADABLE_CALL));
     };
 
+    // The evidence (logs and reports) is discarded, unless `--evidence` names a folder for it.
     let temporary = tempfile::tempdir().context("no temporary folder can be created")?;
     if args.evidence == Path::new(DEFAULT_EVIDENCE_FOLDER) {
         args.evidence = temporary.path().join("evidence");
@@ -84,8 +87,11 @@ pub(in crate::cli) fn run(mut args: SelectionArgs, config: &Config) -> Result<Ex
 pub(super) fn read_input() -> anyhow::Result<UnboundedReceiver<String>> {
     let (sender, lines) = unbounded_channel();
     let reader = thread::Builder::new().name("input".into()).spawn(move || {
-        let _until_the_end =
-            io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line));
+        for line in io::stdin().lines().map_while(Result::ok) {
+            if sender.send(line).is_err() {
+                break;
+            }
+        }
         interrupt();
     });
     reader.context("the thread that reads the test's calls does not start")?;
@@ -97,7 +103,8 @@ async fn discard_events(mut events: UnboundedReceiver<Event>) {
     while events.recv().await.is_some_and(|event| !matches!(event, Event::RunFinished)) {}
 }
 
-/// Builds the fixture's scenario. It may disrupt the cluster only with `has_own_cluster`.
+/// Builds the fixture's scenario: the test's first step, followed by [`SERVING_STEP`]. The test may
+/// disrupt the whole cluster only with `has_own_cluster`.
 fn fixture_case(
     session: &RunSession,
     first_step: &str,
@@ -117,7 +124,7 @@ fn fixture_case(
     };
 
     let location = Place::of_file("the first step");
-    // The step may hold a password.
+    // The step may hold a password, which the redactor must know before any message quotes it.
     session.redactor().learn_from_output(first_step.as_bytes());
     let mut parsed_steps = parse_steps(first_step).map_err(|_| {
         CommandError::usage(format!("the first step is no step; {STEP_SYNTAX_ADVICE}"))
@@ -139,6 +146,7 @@ fn fixture_case(
     let tags = tags.into_iter().map(str::to_owned).collect();
     let scenario =
         Arc::new(spec::Scenario { name: "fixture".into(), place: location, steps, tags });
+    // The scenario comes from no feature file, so its feature and guarantee are placeholders.
     Ok(Case {
         subject,
         feature: String::new(),
@@ -151,7 +159,8 @@ fn fixture_case(
     })
 }
 
-/// Runs the scenario. If it ends without an interruption, sends the reason to the test.
+/// Runs the scenario. Normally the test closes the input, which interrupts the run. If the scenario
+/// ends by itself, for example because Redis does not start, the reason is sent to the test.
 fn serve(
     session: &RunSession,
     case: Case,
@@ -162,7 +171,10 @@ fn serve(
     let serving_step = async move |scenario: &mut Scenario| {
         answer_calls(scenario, &mut *lines.lock().await, &remarks).await
     };
-    if !Steps::<()>::new().given(SERVING_STEP, serving_step).timeout(Duration::MAX).register() {
+    // A program can register steps only once, and a user's test program has registered its own.
+    let is_registered =
+        Steps::<()>::new().given(SERVING_STEP, serving_step).timeout(Duration::MAX).register();
+    if !is_registered {
         return Err(CommandError::usage(
             "a test program cannot serve a fixture; name the program redis-conformance",
         ));
@@ -175,7 +187,9 @@ fn serve(
         let is_violation = matches!(result.outcome, Outcome::Failed { .. });
         let (_, message) = step_and_message(&result.outcome);
         let error = ScenarioRequestError::explained(message, &result.findings, is_violation);
-        send(Err(error), session.verdict(Vec::new()).remarks.into_iter().collect())
+        // A verdict without scenarios holds just the remarks on the run.
+        let final_remarks = session.verdict(Vec::new()).remarks;
+        send(Err(error), final_remarks.into_iter().collect())
             .context("standard output cannot be written to")?;
     }
     Ok(())
@@ -183,8 +197,8 @@ fn serve(
 
 /// Answers each call of the test.
 ///
-/// It does not return at the end of the input. That end interrupts the run, so the run does not
-/// wait for Redis to recover.
+/// At the end of the input it waits forever, until the interruption from [`read_input`] ends the
+/// run. If it returned, the scenario would end normally and wait for Redis to recover.
 async fn answer_calls(
     scenario: &Scenario,
     lines: &mut UnboundedReceiver<String>,

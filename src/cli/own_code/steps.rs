@@ -53,7 +53,7 @@ use std::{
 /// }
 /// ```
 ///
-/// An error or a panic of a function is a violation at the feature's line. If a call on the
+/// If a function returns an error or panics, its step is reported as violated. If a call on the
 /// [`Deployment`] fails, that failure decides the step, even if the function goes on.
 #[must_use = "nothing runs until `cargo_test` is called"]
 pub struct Steps<S = ()> {
@@ -77,7 +77,8 @@ pub struct Scenario<S = ()> {
     pub table: Vec<Vec<String>>,
 }
 
-/// An async function that can be a step. `P` is inferred.
+/// An async function that can be a step. `S` is the scenario's state. `P` stands for the function's
+/// signature, and is inferred.
 ///
 /// It takes `&mut Scenario<S>`, and then up to six parameters whose types are [`FromStr`]: one for
 /// each `{string}`, `{word}`, `{int}`, `{float}` or `{}` of its expression. It returns nothing, or
@@ -190,6 +191,8 @@ impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> RustStepFunction
         let StepInvocation { requests: request_sender, arguments, doc_string, table } = invocation;
         let deployment = Deployment { requests: request_sender, server: None };
         Box::pin(async move {
+            // The first Rust step of a scenario creates the `Scenario`. The runner stores it
+            // without its type and passes it to the later steps, which thereby share the state.
             let stored_scenario = stored_scenario.get_or_insert_with(|| {
                 Box::new(Scenario {
                     deployment,
@@ -247,7 +250,8 @@ fn parse_argument<T: FromStr<Err: Display>>(text: &str) -> StepResult<T> {
     })
 }
 
-/// Makes async functions with the given parameters usable as steps.
+/// Makes async functions with a certain number of parameters usable as steps. Each pair, such as
+/// `A a`, names the type of one parameter and the variable for its text.
 macro_rules! step_fn {
     ($($kind:ident $value:ident),*) => {
         impl<F, S: 'static, R: Returned, $($kind: FromStr<Err: Display> + 'static),*>

@@ -60,7 +60,8 @@ fn shared_options(program: &Command) -> Vec<&Arg> {
         .collect();
     let mut shared = Vec::new();
     for (position, option) in all.iter().enumerate() {
-        if is_among(option, &all[position + 1..]) && !is_among(option, &shared) {
+        let occurs_again = is_among(option, &all[position + 1..]);
+        if occurs_again && !is_among(option, &shared) {
             shared.push(*option);
         }
     }
@@ -71,36 +72,36 @@ fn shared_options(program: &Command) -> Vec<&Arg> {
 fn section(level: &str, mut command: Command, shared: &[&Arg]) -> String {
     let usage = command.render_usage().to_string().replace("Usage: ", "");
     let name = command.get_bin_name().unwrap_or_default().trim_start_matches("redis-conformance ");
-    let mut section =
+    let mut markdown =
         format!("\n{level} {name}\n\n{}.\n\n```text\n{usage}\n```\n", text(command.get_about()));
 
     let not_global = options(&command).filter(|option| option.get_help_heading() != Some(GLOBAL));
     let (shared_here, own_options): (Vec<&Arg>, Vec<&Arg>) =
         not_global.partition(|option| is_among(option, shared));
-    section.push_str(&table(&own_options));
+    markdown.push_str(&table(&own_options));
     let names: Vec<String> = shared_here
         .into_iter()
         .filter_map(Arg::get_long)
         .map(|name| format!("`--{name}`"))
         .collect();
     if !names.is_empty() {
-        let _ = writeln!(section, "\n[Shared options](#shared-options): {}.", names.join(", "));
+        let _ = writeln!(markdown, "\n[Shared options](#shared-options): {}.", names.join(", "));
     }
 
-    let notes = notes_and_examples(&command);
-    let (notes, examples) = notes.split_once("Examples:\n").unwrap_or((&notes, ""));
+    let after_help = notes_and_examples(&command);
+    let (notes, examples) = after_help.split_once("Examples:\n").unwrap_or((&after_help, ""));
     if !notes.is_empty() {
-        let _ = write!(section, "\n{}\n", notes.trim_end());
+        let _ = write!(markdown, "\n{}\n", notes.trim_end());
     }
     if !examples.is_empty() {
         let lines: Vec<&str> = examples.lines().map(|line| line.trim_start_matches("  ")).collect();
-        let _ = write!(section, "\n```sh\n{}\n```\n", lines.join("\n"));
+        let _ = write!(markdown, "\n```sh\n{}\n```\n", lines.join("\n"));
     }
 
     for subcommand in visible_subcommands(&command) {
-        section.push_str(&self::section(&format!("{level}#"), subcommand.clone(), shared));
+        markdown.push_str(&section(&format!("{level}#"), subcommand.clone(), shared));
     }
-    section
+    markdown
 }
 
 fn notes_and_examples(command: &Command) -> String {
@@ -115,7 +116,7 @@ fn table(options: &[&Arg]) -> String {
 /// Formats an option as a row of a Markdown table, with its possible values and its default.
 fn row(option: &Arg) -> String {
     let help = text(option.get_long_help().or(option.get_help()));
-    // A cell cannot hold a list.
+    // A Markdown cell cannot hold a list, so the lists in the help text are left out.
     let paragraphs: Vec<&str> =
         help.split("\n\n").filter(|paragraph| !paragraph.starts_with("- ")).collect();
     let mut meaning = paragraphs.join(" ").trim_end_matches('.').to_owned();

@@ -36,12 +36,14 @@ pub(in crate::cli) struct SharedCluster {
     target_args: TargetArgs,
     /// Whether a cluster that is created for the run is left running afterwards.
     keep: bool,
-    /// Set when no remaining scenario needs more than a few nodes.
+    /// Set once no remaining scenario needs more than a few nodes. If that happens before
+    /// `prepare`, a small cluster is created. If it happens later, `start` removes idle nodes.
     needs_few_nodes: AtomicBool,
     /// The programs of this machine that can run in the place of an image.
     programs: Programs,
     /// Brings images into a kind or k3d cluster.
     supplier: Arc<ImageSupplier>,
+    /// Empty until `prepare` is called.
     resources: OnceCell<ClusterResources>,
 }
 
@@ -50,7 +52,15 @@ struct ClusterResources {
     /// Provides the cluster, and deletes it at the end if it was created for this run.
     source: Arc<dyn Source>,
     journal: Arc<Journal>,
+    /// Empty until the cluster has answered. `finish` needs the other two fields even if it never
+    /// does.
     cluster: OnceCell<Arc<Cluster>>,
+}
+
+impl ClusterResources {
+    fn is_deleted_after_run(&self) -> bool {
+        !self.source.stays()
+    }
 }
 
 /// Returns the tool that creates the cluster of `--target kind` or `--target k3d`.
@@ -92,6 +102,7 @@ impl SharedCluster {
             return Ok(Arc::new(Existing::of(access, image, self.target_args.namespace.clone())));
         }
 
+        // The end of the run's name tells apart the clusters of different runs.
         let run_suffix = run_name.rsplit_once('-').map_or(run_name, |(_, suffix)| suffix);
         let name = match &self.target_args.cluster_name {
             Some(name) => name.clone(),
@@ -104,7 +115,7 @@ impl SharedCluster {
             folder.to_path_buf(),
         )?
         .with_supplier(Arc::clone(&self.supplier));
-        // A cluster that is kept may serve any later run.
+        // A cluster that is kept gets all its nodes, because a later run may need them.
         if self.needs_few_nodes.load(Ordering::Relaxed) && !self.keep {
             cluster = cluster.with_few_nodes();
         }
@@ -129,19 +140,19 @@ impl SharedCluster {
 #[async_trait]
 impl Provider for SharedCluster {
     async fn prepare(&self, run_name: &str, folder: &Path) -> anyhow::Result<()> {
-        let resources = ClusterResources {
+        let new_resources = ClusterResources {
             source: self.source(run_name, folder)?,
             journal: Arc::new(Journal::begin(run_name)?),
             cluster: OnceCell::new(),
         };
-        let resources = self.resources.get_or_init(|| async { resources }).await;
+        let resources = self.resources.get_or_init(|| async { new_resources }).await;
 
         let source = Arc::clone(&resources.source);
         let journal = Arc::clone(&resources.journal);
         let programs = self.programs.clone();
-        // `reach` gets the cluster from its source and connects to it.
-        // Store the cluster before creating anything on it, so that `finish` cleans up even after
-        // a failure or an interruption.
+        // `reach` gets the cluster from its source and connects to it. The cluster is stored before
+        // `make_ready` creates anything on it, so that `finish` cleans up even after a failure or
+        // an interruption.
         let cluster = resources
             .cluster
             .get_or_try_init(|| source::reach(source, run_name, programs, journal))
@@ -151,8 +162,11 @@ impl Provider for SharedCluster {
 
     async fn start(&self, _name: &str, alone: bool) -> Result<Arc<dyn Target>, TargetError> {
         let cluster = self.cluster()?;
-        // With `alone`, this waits until no other scenario runs.
+        // `alone` is set for a scenario that may disturb all others. This call then waits until no
+        // other scenario runs.
         let environment = cluster.scenario(alone).await;
+
+        // Nodes may be removed only while no scenario has pods, so only `alone` gives the chance.
         if alone && self.can_remove_nodes() && self.needs_few_nodes.load(Ordering::Relaxed) {
             cluster.remove_idle_workers().await?;
         }
@@ -160,10 +174,11 @@ impl Provider for SharedCluster {
     }
 
     fn can_remove_nodes(&self) -> bool {
-        cluster_tool(&self.target_args) == ClusterTool::Kind
-            && self.resources.get().is_some_and(|resources| !resources.source.stays())
+        let is_kind = cluster_tool(&self.target_args) == ClusterTool::Kind;
+        is_kind && self.resources.get().is_some_and(ClusterResources::is_deleted_after_run)
     }
 
+    /// Records the announcement that no remaining scenario needs more than a few nodes.
     fn needs_few_nodes(&self) {
         self.needs_few_nodes.store(true, Ordering::Relaxed);
     }
@@ -209,6 +224,7 @@ impl Provider for SharedCluster {
         if let Some(cluster) = cluster.get() {
             let outlives_run = source.stays();
             if outlives_run {
+                // Removes the run's objects. Otherwise they go when the cluster is deleted.
                 cluster.clear().await?;
             }
             // Records in the journal that the run's objects need no more cleanup.

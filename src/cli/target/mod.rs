@@ -25,10 +25,14 @@ pub(super) use local::with_registries;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The name of each target, and the Cargo feature that it needs. The feature is empty if it needs
-/// none.
-const TARGETS: &[(&str, &str)] =
-    &[("local", ""), ("docker", "docker"), ("kind", "kind"), ("k3d", "k3d"), ("cluster", "kind")];
+/// The name of each target, and the Cargo feature that it needs, if any.
+const TARGETS: &[(&str, Option<&str>)] = &[
+    ("local", None),
+    ("docker", Some("docker")),
+    ("kind", Some("kind")),
+    ("k3d", Some("k3d")),
+    ("cluster", Some("kind")),
+];
 
 /// The default of `--target`. Pods need Linux, so other operating systems run them in Docker.
 const DEFAULT_TARGET: &str = if cfg!(target_os = "linux") { "local" } else { "docker" };
@@ -84,18 +88,19 @@ pub(super) struct TargetArgs {
 
 /// Accepts the name of a target that this build supports.
 fn parse_target(name: &str) -> Result<String, String> {
-    let Some((_, feature)) = TARGETS.iter().find(|(target, _)| *target == name) else {
+    let Some((_, needed_feature)) = TARGETS.iter().find(|(target, _)| *target == name) else {
         let names: Vec<&str> = TARGETS.iter().map(|(target, _)| *target).collect();
         return Err(format!("there is no such target; choose one of {}", names.join(", ")));
     };
-    if feature.is_empty() || has_feature(feature) {
-        Ok(name.into())
-    } else {
-        Err(format!(
+    if let Some(feature) = needed_feature
+        && !has_feature(feature)
+    {
+        return Err(format!(
             "this program was built without it; install it with `cargo install --locked --path . \
              --features {feature}`"
-        ))
+        ));
     }
+    Ok(name.into())
 }
 
 /// Whether this program was built with a cargo feature.
@@ -103,7 +108,8 @@ pub(super) fn has_feature(name: &str) -> bool {
     build::target_features().contains(&name)
 }
 
-/// The targets that have cargo tests: those of this build that need no further flag.
+/// Returns the targets on which `cargo test` can run scenarios. These are the targets of this
+/// build, except for `cluster`, which cannot be used without `--context`.
 pub(super) fn cargo_test_targets() -> Vec<&'static str> {
     let has_tests = |name: &&str| match *name {
         "cluster" => false,
@@ -138,8 +144,10 @@ pub(super) fn check(target_args: &TargetArgs) -> anyhow::Result<()> {
 
 impl TargetArgs {
     /// Returns the arguments that select this target in a command that repeats the run. `local`
-    /// needs none, as it is the default. A cluster that was created for the run is gone, so the
-    /// next run creates another.
+    /// needs none, as it is the default.
+    ///
+    /// The generated name of a kind or k3d cluster is left out: that cluster is deleted after the
+    /// run, and the next run creates another.
     pub(super) fn to_arguments(&self) -> Vec<String> {
         let mut arguments = Vec::new();
         if self.target != "local" {
@@ -164,8 +172,8 @@ impl TargetArgs {
         arguments
     }
 
-    /// Whether pods run in this program's own isolated node, on this machine or in a container,
-    /// and not on a Kubernetes cluster.
+    /// Whether this program runs the pods itself, without a Kubernetes cluster. That is so for
+    /// `docker` too, where the same program runs inside a container.
     pub(super) fn is_local(&self) -> bool {
         ["local", "docker"].contains(&self.target.as_str())
     }
@@ -197,8 +205,8 @@ pub(super) fn provider(
             local::supplier(config, events),
         )));
     }
-    // Without the feature `kube`, these parameters have no other use.
-    let _only_clusters_are_kept = (target_args, keep);
+    // This avoids a warning about unused parameters in a build without the feature `kube`.
+    let _only_used_for_clusters = (target_args, keep);
     Ok(Arc::new(local::LocalProvider::new(config, events)?))
 }
 

@@ -43,7 +43,7 @@ use crate::{
 use anyhow::Context as _;
 use bytesize::ByteSize;
 use clap::{Args, builder::PossibleValuesParser};
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// Test what a Redis deployment survives, and report what is lost and why.
 #[derive(Debug, Args)]
@@ -197,16 +197,19 @@ impl VerifyArgs {
         if let Some(RunRequest::Tests(filter)) = &self.request {
             Some(filter.clone())
         } else {
+            // Test programs of earlier versions pass the filter in hidden flags.
             self.released.tests()
         }
     }
 
+    /// Whether `gate` or `fix` has started this run, to test one of the two versions that it
+    /// compares.
     fn is_comparison(&self) -> bool {
         self.released.for_comparison || matches!(self.request, Some(RunRequest::Compare(_)))
     }
 
-    /// Returns the options that `gate` or `fix` has passed. Earlier versions pass them as hidden
-    /// flags, and not in `--request`.
+    /// Returns the options that `gate` or `fix` has passed, or the defaults if this is no
+    /// comparison. Earlier versions pass the options as hidden flags, and not in `--request`.
     fn comparison(&self) -> CompareOptions {
         if let Some(RunRequest::Compare(comparison)) = &self.request {
             comparison.clone()
@@ -223,22 +226,27 @@ impl VerifyArgs {
             if let Some(system) = config.systems.own.get_mut(&system_name) {
                 system.features = features;
             } else {
+                // The system is a built-in one, so it has no `features` to overwrite.
                 config.systems.features_of_base.insert(system_name, features);
             }
         }
     }
 
-    /// Returns the selection to test, including the old manifests of `--from`.
+    /// Returns the selection to test: the paths and systems that the user has named (`self.what`),
+    /// completed with defaults and with the flags that only `verify` has.
     fn selection_args(&self, config: &Config) -> SelectionArgs {
         let mut selection = if self.is_cargo_test() {
             self.what.or_configured(config)
         } else {
             self.what.or_current_folder(config)
         };
-        let CompareOptions { is_old_supplied: is_supplied, releases, .. } = self.comparison();
-        selection.old =
-            self.from.clone().map(|path| OldManifests { path, has_supplied_objects: is_supplied });
-        selection.rendered = releases;
+        let CompareOptions { is_old_supplied, releases: only_releases_to_render, .. } =
+            self.comparison();
+        selection.old = self
+            .from
+            .clone()
+            .map(|path| OldManifests { path, has_supplied_objects: is_old_supplied });
+        selection.rendered = only_releases_to_render;
         selection.is_one_deployment = matches!(self.request, Some(RunRequest::Compare(_)));
         selection.on_build_error =
             if self.is_comparison() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
@@ -267,6 +275,7 @@ impl VerifyArgs {
     /// Validates the flags and the config file before anything starts, and returns the selection.
     pub(super) fn check(&self, arguments: &CliArguments) -> Result<SelectionArgs, CommandError> {
         if matches!(self.request, Some(RunRequest::Serve)) {
+            // A test has asked for a fixture. This replies that its request is understood.
             serve::accept(&self.what)?;
         }
         let config = arguments.config()?;
@@ -275,6 +284,7 @@ impl VerifyArgs {
 
         self.check_upgrade(&selection_args, &config)?;
         limits::check(&config)?;
+        // The documents are read here only to find errors early. The run reads them again.
         self.documents(&config)?;
         self.check_events(&config)?;
         if !self.dry_run {
@@ -293,7 +303,9 @@ impl VerifyArgs {
     ) -> Result<(), CommandError> {
         let names = selection_args.selection().names(config)?;
         let Some(old_manifests) = &self.from else {
-            if Event::ALL.iter().any(|event| event.changes_manifests() && self.asks_for(*event)) {
+            let asks_for_upgrade =
+                Event::ALL.iter().any(|event| event.changes_manifests() && self.asks_for(*event));
+            if asks_for_upgrade {
                 return Err(CommandError::usage(
                     "the event upgrade needs the manifests that run before it: add --from OLD",
                 ));
@@ -301,9 +313,9 @@ impl VerifyArgs {
             return Ok(());
         };
 
-        if !old_manifests.exists()
-            && !selection_args.selection().is_chart(&old_manifests.to_string_lossy())
-        {
+        let is_path_or_chart = old_manifests.exists()
+            || selection_args.selection().is_chart(&old_manifests.to_string_lossy());
+        if !is_path_or_chart {
             return Err(CommandError::usage(format!(
                 "--from: {} does not exist",
                 old_manifests.display()
@@ -327,11 +339,9 @@ impl VerifyArgs {
                 "--require {event} needs that event: add --event {event}"
             )));
         }
-        if self.data_size.is_some()
-            && !Event::ALL
-                .iter()
-                .any(|event| event.uses_data_size() && self.runs_event(*event, config))
-        {
+        let needs_data_size =
+            |event: &Event| event.uses_data_size() && self.runs_event(*event, config);
+        if self.data_size.is_some() && !Event::ALL.iter().any(needs_data_size) {
             return Err(CommandError::usage(
                 "--data-size needs an event that uses it: add --event restart-at-capacity or \
                  --event disk-full",
@@ -359,7 +369,9 @@ impl VerifyArgs {
         self.with_planned_cases(arguments, async |cases| Ok(cases))
     }
 
-    /// Calls `use_cases` with the cases of this shard. Fails if no shard has any.
+    /// Calls `use_cases` with the cases of this shard, which is the part of the run that `--shard`
+    /// selects. First prints a note for each exempt guarantee. Fails if a selected path has no
+    /// Redis, or if no shard has a case.
     fn with_planned_cases<T>(
         &self,
         arguments: &CliArguments,
@@ -371,10 +383,11 @@ impl VerifyArgs {
                 print_error(&format!("note: {exemption}"));
             }
             if !subjects.without_redis.is_empty() || cases.is_empty() {
-                let mut reason = subjects.without_redis.join("; ");
-                if reason.is_empty() {
-                    reason.push_str("the arguments select no scenario");
-                }
+                let reason = if subjects.without_redis.is_empty() {
+                    "the arguments select no scenario".to_owned()
+                } else {
+                    subjects.without_redis.join("; ")
+                };
                 return Err(CommandError { exit: Exit::Undecided, error: anyhow::anyhow!(reason) });
             }
             if let Some(shard) = self.shard
@@ -466,10 +479,10 @@ impl VerifyArgs {
     }
 
     fn dry_run_summary(&self, cases: &[Case], mistake_count: usize) -> String {
-        let distinct = cases.iter().filter(|case| case.repetition == 1);
+        let first_repetitions = cases.iter().filter(|case| case.repetition == 1);
         // A draft is a scenario that has no steps yet.
         let (drafts, scenarios): (Vec<&Case>, Vec<&Case>) =
-            distinct.partition(|case| case.scenario.steps.is_empty());
+            first_repetitions.partition(|case| case.scenario.steps.is_empty());
 
         let mistakes = match mistake_count {
             0 => "no mistakes".to_owned(),
@@ -490,13 +503,16 @@ impl VerifyArgs {
     async fn cases(&self, subjects: &Subjects, config: &Config) -> Vec<Case> {
         let selection = self.what.selection();
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
+        // A comparison may list the only scenarios to run, by their fingerprints.
         let fingerprints = self.comparison().scenarios;
         let cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
             let is_selected = self.runs_scenario(guarantee, scenario, config)
                 && selection.includes_guarantee(guarantee);
+            let is_listed = |listed: &BTreeSet<String>| listed.contains(&scenario.fingerprint());
+            let matches_tags = |expression: &Tags| expression.take(&scenario.tags);
             is_selected
-                && fingerprints.as_ref().is_none_or(|only| only.contains(&scenario.fingerprint()))
-                && self.tags.as_ref().is_none_or(|expression| expression.take(&scenario.tags))
+                && fingerprints.as_ref().is_none_or(is_listed)
+                && self.tags.as_ref().is_none_or(matches_tags)
         });
 
         let exemptions = self.exemptions(subjects, config);
@@ -505,28 +521,33 @@ impl VerifyArgs {
             let system = &case.subject.system.name;
             let is_exempt =
                 exemptions.iter().any(|exemption| exemption.covers(system, &case.guarantee));
-            // A case is skipped if another Redis of the manifests is tested in its place. Not so in
-            // a comparison: the two versions may choose different representatives, and both must
-            // have the same list of results.
+            // A case is skipped if another Redis is tested in its place. For example, of three
+            // Cluster shards that are configured alike, only the first has its pod deleted. A
+            // comparison tests them all: the two versions might choose different ones, and both
+            // must have the same list of results.
             let is_represented = !self.is_comparison() && case.is_represented().await;
-            if !is_exempt && !is_represented && !case.lacks_workers().await {
-                candidates.push(case);
+            if is_exempt || is_represented || case.lacks_workers().await {
+                continue;
             }
+            candidates.push(case);
         }
 
-        // An event that was asked for gets an answer, even if it cannot happen.
+        // Events that the manifests rule out are dropped, such as the failover of a single Redis.
+        // But an event that `--event` names stays, so that the user gets an answer. An upgrade is
+        // the exception: it is dropped even then.
         let is_named = |event: Event| {
             !event.changes_manifests() && self.events.contains(&EventChoice::One(event))
         };
         let (mut cases, others): (Vec<Case>, Vec<Case>) =
             candidates.into_iter().partition(|case| case.tagged_event().is_some_and(is_named));
         cases.extend(Case::retain_applicable(others).await);
-        // A comparison skips the Redis workloads that the change leaves alone.
-        Case::without_redis(cases, &self.comparison().unchanged)
+        // A comparison drops the cases of the Redis workloads that the change leaves alone.
+        let unchanged_workloads = self.comparison().unchanged;
+        Case::without_redis(cases, &unchanged_workloads)
     }
 
-    /// The selected guarantees that do not run. In a comparison all run, so that a change cannot
-    /// exempt what it breaks.
+    /// Returns the selected guarantees that the config file exempts from testing. A comparison
+    /// ignores exemptions, so that a change cannot exempt a guarantee that it breaks.
     fn exemptions(&self, subjects: &Subjects, config: &Config) -> Vec<Exemption> {
         if self.is_comparison() {
             Vec::new()
@@ -542,7 +563,8 @@ impl VerifyArgs {
         tags.chain(events).flat_map(|(name, value)| [name.to_owned(), value])
     }
 
-    /// Whether `--event` leaves this event in.
+    /// Whether `--event` is absent or includes this event. That alone does not make it run: see
+    /// [`Self::runs_event`].
     fn allows(&self, event: Event) -> bool {
         self.events.is_empty() || self.events.iter().any(|choice| choice.includes(event))
     }
@@ -556,18 +578,22 @@ impl VerifyArgs {
                 .any(|choice| matches!(choice, EventChoice::Default | EventChoice::All))
     }
 
-    /// Whether the event runs. An opt-in event runs only if a flag or a limit selects it.
+    /// Whether the event runs. `--event` must allow it. An opt-in event, which is left out by
+    /// default, also needs a flag or a limit of the config file that asks for it.
     fn runs_event(&self, event: Event, config: &Config) -> bool {
-        let is_narrowed =
+        let has_event_or_guarantee_flag =
             !self.events.is_empty() || !self.what.selection().guarantee_arguments().is_empty();
-        let is_named =
-            is_narrowed || self.required.contains(&event) || self.limits.requires(config, event);
-        self.allows(event) && (is_named || !event.is_opt_in())
+        let is_opted_in = has_event_or_guarantee_flag
+            || self.required.contains(&event)
+            || self.limits.requires(config, event);
+        self.allows(event) && (is_opted_in || !event.is_opt_in())
     }
 
     /// Whether the flags select this scenario of a guarantee. A scenario's tags name its events.
     fn runs_scenario(&self, guarantee: &str, scenario: &Scenario, config: &Config) -> bool {
         let events: Vec<Event> = scenario.tags.iter().filter_map(|tag| tag.parse().ok()).collect();
+        // The scenarios of a system's own guarantees all run by default. `--event pod-deleted`
+        // narrows them to those with that tag.
         if !is_generic(guarantee) {
             return self.runs_default_events() || events.iter().any(|event| self.allows(*event));
         }
@@ -578,8 +604,11 @@ impl VerifyArgs {
         // A generic scenario without an event tests a use of Redis, such as a queue. It runs only
         // if `--guarantee` or `--tags` asks for it. An expression that also matches a scenario
         // without tags, such as `not @long`, does not ask for it.
-        let asks_for_its_tags = |tags: &Tags| tags.take(&scenario.tags) && !tags.take(&[]);
-        !self.what.selection().guarantee_arguments().is_empty()
-            || self.tags.as_ref().is_some_and(asks_for_its_tags)
+        let has_guarantee_flag = !self.what.selection().guarantee_arguments().is_empty();
+        let asks_for_its_tags = |expression: &Tags| {
+            let matches_untagged = expression.take(&[]);
+            expression.take(&scenario.tags) && !matches_untagged
+        };
+        has_guarantee_flag || self.tags.as_ref().is_some_and(asks_for_its_tags)
     }
 }

@@ -43,11 +43,13 @@ impl VerifyArgs {
     pub(in crate::cli) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let config = arguments.config()?;
         if matches!(self.request, Some(RunRequest::Serve)) {
+            // A test has asked for a fixture, and not for scenarios.
             return serve::run(self.selection_with_applications(&config), &config);
         }
         let mut verification = Verification::open(self, arguments, config)?;
         let mut selected = verification.settings.select_cases(&verification.session);
         let results = verification.run_cases(&mut selected);
+        // This ends only the progress display. `close` below cleans up the target.
         verification.session.finish();
 
         let mut run_report = verification.judge(results, selected.shard.as_ref(), |event| {
@@ -58,12 +60,13 @@ impl VerifyArgs {
         verification.add_predictions_and_advice(&mut run_report, &selected.cases);
         run_report.verdict.remarks.extend(verification.remark_on_workers(&selected.cases));
         run_report.unmeasured = verification.why_unmeasured(&run_report, &selected);
-        // `--shard` is added last, so that the stages above do not treat this run as narrowed:
-        // together, the shards run everything.
+        // The stages above take any argument in `limited_by` as a sign that the user left scenarios
+        // out. `--shard` is added only now, because the shards together run everything.
         if let Some(shard) = self.shard {
             run_report.limited_by.extend(["--shard".to_owned(), shard.to_string()]);
         }
 
+        // The session is closed even if the report cannot be written.
         let report_outcome =
             verification.report(&run_report).map(|()| verification.offer_evidence());
         verification.session.close().and(report_outcome)?;
@@ -87,6 +90,8 @@ impl VerifyArgs {
         self.with_all_cases(config, async |subjects, cases| {
             let has_operator = subjects.all.iter().any(|subject| subject.needs_operator());
             let split = ShardSplit::new(shard, &cases).await;
+            // There may be no case yet because an operator creates the Redis only during the run.
+            // Without a split, every shard would run all the cases that appear then.
             if split.is_none() && has_operator {
                 return Ok(Some(ShardSplit::all_in_the_first(shard)));
             }
@@ -101,6 +106,8 @@ struct VerifySettings<'a> {
     arguments: &'a CliArguments,
     config: Config,
     selection_args: SelectionArgs,
+    /// The division of the cases among parallel runs, for `--shard K/N`. `None` if this run has all
+    /// cases.
     split: Option<ShardSplit>,
 }
 
@@ -109,6 +116,7 @@ struct SelectedCases {
     cases: Vec<Case>,
     /// The cases that `--shard` leaves to the other shards.
     of_other_shards: Vec<Case>,
+    /// Tells the verdict which part of the tests this shard runs. `None` if this run has all cases.
     shard: Option<ShardScope>,
     /// The cargo tests that the cases make up, if a test program started the run.
     tests: TestPlan,
@@ -124,24 +132,34 @@ impl SelectedCases {
 impl VerifySettings<'_> {
     /// Reads the manifests and features, and makes the target ready.
     fn open_session(&self) -> Result<RunSession, CommandError> {
+        let keep_cluster = self.flags.keep;
+        let max_kept_scenarios = if self.flags.keep { keep::MAX_KEPT_SCENARIOS } else { 0 };
         RunSession::open_for(
             &self.selection_args,
             &self.config,
             |runtime, events| self.show_progress(runtime, events),
-            self.flags.keep,
-            ScenarioKeeper::at_most(if self.flags.keep { keep::MAX_KEPT_SCENARIOS } else { 0 }),
-            |session| self.before_start(session),
+            keep_cluster,
+            ScenarioKeeper::at_most(max_kept_scenarios),
+            // The session calls this after reading the manifests, and before starting the target.
+            |session| {
+                self.print_predictions_for_user(session);
+                self.cases_for_cluster_size(session)
+            },
         )
     }
 
-    /// Prints the predicted faults. Returns the cases if the target is a cluster, which gets
-    /// only the nodes that they need.
-    fn before_start(&self, session: &RunSession) -> Option<Vec<Case>> {
+    /// Prints the faults that the manifests alone show, unless another program has started the run.
+    fn print_predictions_for_user(&self, session: &RunSession) {
         if self.flags.request.is_none() {
             for subject in &session.subjects.all {
                 session.wait_for(print_predictions(subject));
             }
         }
+    }
+
+    /// Returns the cases of the run, so that a cluster gets only the nodes that they need. Returns
+    /// `None` if the target is no cluster.
+    fn cases_for_cluster_size(&self, session: &RunSession) -> Option<Vec<Case>> {
         if self.selection_args.place.is_local() {
             None
         } else {
@@ -160,6 +178,8 @@ impl VerifySettings<'_> {
         }
     }
 
+    /// Returns the cases that the flags select, less those of other shards and those that the
+    /// filter of `cargo test` skips.
     fn select_cases(&self, session: &RunSession) -> SelectedCases {
         let mut cases = session.wait_for(self.flags.cases(&session.subjects, &self.config));
         let of_other_shards =
@@ -178,6 +198,8 @@ struct Verification<'a> {
     session: RunSession,
     /// For each system, which parts of its documents the features cite.
     coverage: Vec<Coverage>,
+    /// Where each system comes from. It is recorded before the scenarios run, because files may
+    /// change meanwhile. Empty in a comparison.
     origins: Vec<SystemOrigin>,
 }
 
@@ -239,12 +261,16 @@ impl<'a> Verification<'a> {
         )
     }
 
-    /// Lets `gate` see a regression before the other scenarios have ended. A scenario that runs
-    /// once per Redis is not sent, because one case has only a part of its results.
+    /// Sends one result at once, so that `gate` sees a regression before the other scenarios have
+    /// ended. This happens only if `gate` has listed the scenarios to run.
+    ///
+    /// A scenario that is repeated for each of several Redis workloads is not sent, because one
+    /// case has only a part of its results.
     fn send_to_gate(&self, case: &Case, result: &ScenarioResult) {
         let Some(RunRequest::Compare(comparison)) = &self.settings.flags.request else { return };
         let has_listed_scenarios = comparison.scenarios.is_some();
-        if !has_listed_scenarios || case.redis.is_some() || self.session.cancel.is_cancelled() {
+        let is_one_of_several_redis = case.redis.is_some();
+        if !has_listed_scenarios || is_one_of_several_redis || self.session.cancel.is_cancelled() {
             return;
         }
         if let Err(error) = RunMessage::Scenario(Box::new(result.clone())).send() {
@@ -311,6 +337,8 @@ impl<'a> Verification<'a> {
         let subjects = &self.session.subjects.all;
         let mut verdict = Verdict { shard: shard.cloned(), ..self.session.verdict(results) };
         let are_applications_named = subjects.iter().any(|subject| subject.names_applications());
+        // For example, a web server is not reported as an untested worker if a real worker was
+        // tested.
         verdict.excuse_other_applications(are_applications_named);
         if !self.settings.config.all_findings {
             rules::merge_loss_findings(&mut verdict);
@@ -322,17 +350,19 @@ impl<'a> Verification<'a> {
             verdict.locate_citations(coverage);
         }
 
-        // A comparison shows no times.
+        // The remark is about measured outage times, which a comparison does not show.
         if !self.settings.flags.is_comparison() {
             verdict.remarks.extend(concurrency_remark(&verdict));
         }
         verdict
     }
 
-    /// Adds the findings that no guarantee of a system covers. Then tries the suggested fix of each
-    /// finding on the manifests in memory.
+    /// Adds to the report the faults in the manifests that no scenario has reported. Then applies
+    /// the suggested fix of each finding to the manifests in memory, to see what else it would
+    /// break.
     fn add_predictions_and_advice(&self, run_report: &mut RunReport, cases: &[Case]) {
-        // `cargo test` has a test for each guarantee, and none for the rest.
+        // `cargo test` has a test for each guarantee, so a finding outside them has no test to
+        // appear in.
         if self.settings.flags.is_comparison() || self.settings.flags.is_cargo_test() {
             return;
         }
@@ -342,7 +372,9 @@ impl<'a> Verification<'a> {
             if cases_of(subject, cases).next().is_none() {
                 continue;
             }
-            if !cases_of(subject, cases).all(Case::is_generic) {
+            // Generic cases are those that run on any manifests, unlike a system's own features.
+            let runs_own_features = !cases_of(subject, cases).all(Case::is_generic);
+            if runs_own_features {
                 let is_whole_run = run_report.limited_by.is_empty();
                 session.wait_for(add_other_findings(
                     &mut run_report.verdict,
@@ -378,11 +410,11 @@ impl<'a> Verification<'a> {
 
     /// Returns the reason if the user asked for a measurement that the run did not make.
     fn why_unmeasured(&self, run_report: &RunReport, selected: &SelectedCases) -> Option<String> {
-        let VerifySettings { flags, selection_args: what, split, .. } = &self.settings;
+        let VerifySettings { flags, selection_args, split, .. } = &self.settings;
         let requirements = RunRequirements {
             limit_flag: flags.limits.given().next().map(|(flag, _)| flag),
             needs_upgrade: flags.from.is_some() && flags.runs_default_events(),
-            applications: match &what.applications {
+            applications: match &selection_args.applications {
                 Some(names) if flags.applications.workloads.is_some() => {
                     RequestedApplications::FromFlag(names)
                 }
@@ -436,7 +468,7 @@ impl<'a> Verification<'a> {
         Ok(())
     }
 
-    /// Names the folder of the evidence. With `--keep`, it then waits for Ctrl-C.
+    /// Prints the path of the folder with the run's logs. With `--keep`, it then waits for Ctrl-C.
     fn offer_evidence(&self) {
         if self.session.subjects.all.is_empty() {
             return;
@@ -456,14 +488,15 @@ fn send(message: &RunMessage) -> anyhow::Result<()> {
     message.send().context("standard output cannot be written to")
 }
 
-/// Returns a warning if other scenarios shared the machine while outages were measured.
+/// Returns a warning if other scenarios shared the machine while outages were measured. An RTO
+/// (recovery time objective) is the length of such an outage.
 fn concurrency_remark(verdict: &Verdict) -> Option<String> {
-    let others = verdict.beside_outages();
-    if others == 0 {
+    let other_count = verdict.beside_outages();
+    if other_count == 0 {
         return None;
     }
     Some(format!(
-        "up to {others} other scenarios ran at the same time, which makes RTOs longer; for \
-         exact figures, use --jobs 1"
+        "up to {other_count} other scenarios ran at the same time, which makes RTOs longer; \
+         for exact figures, use --jobs 1"
     ))
 }
