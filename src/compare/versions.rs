@@ -17,7 +17,8 @@ const INDEX_VARIABLE: &str = "GIT_INDEX_FILE";
 const SUBMODULE_MODE: &str = "160000";
 /// The file mode that git lists for a symbolic link.
 const LINK_MODE: &str = "120000";
-/// The subcommand follows the arguments `-C FOLDER -c OPTION` of [`Repository::git`].
+/// The index of the subcommand, such as `diff`, among the arguments of a git command.
+/// [`Repository::git`] puts the four arguments `-C FOLDER -c OPTION` before it.
 const SUBCOMMAND_POSITION: usize = 4;
 
 /// Why a version could not be read from git.
@@ -56,8 +57,9 @@ pub struct Repository {
     pub(crate) top: PathBuf,
     /// The folder from which the repository was opened, relative to its top.
     pub below: PathBuf,
-    /// In a git hook, `GIT_DIR` and similar variables describe the outer repository. Commands for a
-    /// submodule must not inherit them.
+    /// Whether this is a submodule of the repository that was opened. In a git hook, `GIT_DIR` and
+    /// similar variables describe the outer repository, so commands for a submodule must not
+    /// inherit them.
     is_submodule: bool,
 }
 
@@ -178,7 +180,8 @@ impl Repository {
     pub fn write(&self, version: &str, folder: &Path) -> Result<Vec<LeftOut>, VersionError> {
         fs::create_dir_all(folder)?;
 
-        // A temporary index keeps the user's own unchanged.
+        // Git writes files from an index. A temporary one is used, so that what the user has
+        // staged stays as it is.
         let index_folder = tempfile::Builder::new().prefix("redis-conformance-index").tempdir()?;
         let index = index_folder.path().join("index");
         self.check_out(version, folder, &index)?;
@@ -186,7 +189,7 @@ impl Repository {
         let entries = run(self.git(&["ls-files", "--stage", "-z"]).env(INDEX_VARIABLE, &index))?;
         let mut left_out = Vec::new();
         for entry in split_at_nul(&entries) {
-            // `MODE ID STAGE<tab>PATH`
+            // Each entry has the form `MODE ID STAGE<tab>PATH`.
             let mut parts = entry.splitn(2, |byte| *byte == b'\t');
             let attributes = trimmed_text(parts.next().unwrap_or_default());
             let path = to_path(parts.next().unwrap_or_default());
@@ -235,8 +238,8 @@ impl Repository {
             Self { top: self.top.join(&path), below: PathBuf::new(), is_submodule: true };
         let has_commit = submodule.top.join(".git").exists() && submodule.commit(id).is_ok();
         if !has_commit {
-            let why = "is a submodule that is not here: get it by `git submodule update --init`";
-            return Ok(vec![LeftOut { path, reason: why }]);
+            let reason = "is a submodule that is not here: get it by `git submodule update --init`";
+            return Ok(vec![LeftOut { path, reason }]);
         }
 
         let mut left_out = submodule.write(id, folder)?;
@@ -256,6 +259,7 @@ fn is_link_to_outside(link: &Path, folder: &Path) -> io::Result<bool> {
 
     let target = match link.canonicalize() {
         Ok(target) => target,
+        // The link dangles, so its target is worked out from its text.
         Err(_) => {
             let parent = link.parent().unwrap_or(folder).canonicalize()?;
             normalize_path(&parent.join(fs::read_link(link)?))

@@ -47,14 +47,14 @@ pub(crate) async fn run(
     cancel: &CancellationToken,
 ) -> Result<FixReport, CommandError> {
     let current_folder = env::current_dir().context("the current folder cannot be read")?;
-    // Fails early if a name is neither a known system nor a path.
+    // Only the error is of interest: a name that is neither a known system nor a path.
     request.selection.names(&request.config)?;
 
     let relative_selection =
         request.selection.with_paths(|path| made_relative(path, &current_folder));
     let names = relative_selection.names_given().to_vec();
-    // The runs on a copy get the system's entry of the config file as flags, so that they read the
-    // copy's files.
+    // For a system, the settings in its entry of the config file, such as `values`, go into the
+    // selection. The runs on a copy then get them as flags, and so read the copy's files.
     let selection = match (names.first(), relative_selection.manifests_given()) {
         (Some(system), Some(_)) => relative_selection.for_system(system, &request.config),
         _ => relative_selection.clone(),
@@ -70,17 +70,21 @@ pub(crate) async fn run(
     };
     let deployments = deployments?;
 
-    let further_files = further_files(&selection, &request.config);
+    let extra_files = further_files(&selection, &request.config);
     let sources = deployments.iter().flat_map(|deployment| deployment.sources(&load_options));
-    let original = FileTree::read(&current_folder, sources.chain(further_files))?;
+    let original = FileTree::read(&current_folder, sources.chain(extra_files))?;
 
     let scratch = Scratch::create().context("there is no temporary folder")?;
     let copies_folder =
         scratch.path().canonicalize().context("the temporary folder cannot be read")?;
     let config_path = config_path(request).map(|file| current_folder.join(file));
+
+    // Each deployment is tested by its path, with disruptions such as a deleted pod. A system is
+    // also tested by its name, which runs its guarantees.
     let path_arguments =
         verify_options(&selection.for_path_events(), config_path.as_deref(), &current_folder);
-    let system_arguments = if selection.manifests_given().is_some() {
+    let names_a_system = selection.manifests_given().is_some();
+    let system_arguments = if names_a_system {
         Some([names, verify_options(&selection, config_path.as_deref(), &current_folder)].concat())
     } else {
         None
@@ -137,6 +141,8 @@ async fn load_deployments(
             "fix edits your files: name one file or folder, or a system with --manifests DIR",
         ));
     }
+
+    // All paths of `--manifests` together are the one deployment of a system.
     if !selection.manifests.is_empty() {
         return Ok(vec![DeploymentCandidate::from_paths(&paths, options).load(options).await]);
     }
@@ -151,7 +157,8 @@ async fn load_deployments(
     Ok(inventory.deployments)
 }
 
-/// Returns the files that a copy needs besides the sources of the deployments.
+/// Returns the files that a copy needs besides the sources of the deployments: for a system, all
+/// that a run of it reads, and otherwise the files of `--with` and `--values`.
 fn further_files(selection: &Selection, config: &Config) -> Vec<PathBuf> {
     if selection.manifests_given().is_some() {
         selection.input_paths(config)
@@ -170,7 +177,8 @@ fn config_path<'a>(request: &FixRequest<'a>) -> Option<&'a Path> {
     }
 }
 
-/// Returns the options of `verify` for a run on a copy. Evidence goes to the user's own folder.
+/// Returns the options of `verify` for a run on a copy. `--evidence` is made absolute, so that the
+/// files which document the run go to the user's own folder, and not into the temporary copy.
 fn verify_options(
     selection: &Selection,
     config_path: Option<&Path>,

@@ -40,8 +40,9 @@ pub(super) struct OutsideDeployments {
     search_warning: Option<String>,
 }
 
-/// A deployment that the user did not name, and that reads a file of a named one.
+/// One outside deployment. It is called a reader because it reads a file of a named deployment.
 struct OutsideReader {
+    /// The paths and the kind of the deployment, from which it can be rendered.
     candidate: DeploymentCandidate,
     /// The absolute paths of the files and folders that it is made from.
     sources: BTreeSet<PathBuf>,
@@ -57,7 +58,7 @@ pub(super) struct ProposedChange<'c> {
     /// The rendered objects of the finding's deployment.
     pub(super) objects_before: &'c ManifestSet,
     pub(super) objects_after: &'c ManifestSet,
-    /// The risks that the guard has noted for the finding's deployment.
+    /// The guard's notes from accepting the change on the finding's deployment, such as its risks.
     pub(super) accepted: &'c AcceptedRepair,
 }
 
@@ -102,6 +103,7 @@ impl OutsideDeployments {
             })
             .map(|candidate| absolute(current_folder, candidate.path()))
             .collect();
+
         let mut readers = Vec::new();
         for candidate in candidates {
             if named_paths.contains(&absolute(current_folder, candidate.path())) {
@@ -126,8 +128,11 @@ impl OutsideDeployments {
         }
     }
 
-    /// Returns the migration steps that only the outside deployments need. The inner error is the
-    /// reason why the change must be dropped.
+    /// Judges a change on each outside deployment that reads an edited file.
+    ///
+    /// Returns `Ok(Ok(steps))` with the migration steps that only these deployments need, or
+    /// `Ok(Err(reason))` if the change must be dropped. The outer error means that a copy of the
+    /// files could not be written.
     pub(super) async fn judge(
         &self,
         change: &ProposedChange<'_>,
@@ -159,7 +164,8 @@ impl OutsideDeployments {
         Ok(Ok(steps))
     }
 
-    /// Renders one outside deployment before and after the change, and compares the objects.
+    /// Renders one outside deployment before and after the change, and compares the objects. The
+    /// result is nested like that of [`Self::judge`].
     async fn judge_reader(
         &self,
         reader: &OutsideReader,
@@ -185,7 +191,8 @@ impl OutsideDeployments {
         }
     }
 
-    /// Loads a deployment from a copy of `reader_files`, overwritten with `named_files`.
+    /// Copies the files of an outside deployment, writes one version of the named deployments'
+    /// files over them, and renders the outside deployment from that copy.
     async fn load(
         &self,
         candidate: &DeploymentCandidate,
@@ -199,8 +206,10 @@ impl OutsideDeployments {
 }
 
 impl OutsideReader {
-    /// Reads the sources and each `.gitignore` above them. Without those, a file of secrets that
-    /// git ignores would keep the copy from building.
+    /// Reads the sources, and the `.gitignore` of each folder above them.
+    ///
+    /// A deployment may name a file of secrets that git ignores and that is therefore missing.
+    /// Without the `.gitignore`, that file would keep the copy from building.
     fn read_files(&self, current_folder: &Path) -> anyhow::Result<FileTree> {
         let ignore_files = self
             .sources
@@ -218,12 +227,14 @@ fn folder_to_search(
     sources: &BTreeSet<PathBuf>,
     current_folder: &Path,
 ) -> Option<PathBuf> {
-    let start = absolute(current_folder, named.first()?.candidate.path());
-    if let Some(repository) = start.ancestors().find(|folder| folder.join(".git").exists()) {
+    let first_deployment = absolute(current_folder, named.first()?.candidate.path());
+    if let Some(repository) =
+        first_deployment.ancestors().find(|folder| folder.join(".git").exists())
+    {
         return Some(repository.to_owned());
     }
 
-    start
+    first_deployment
         .ancestors()
         .filter(|folder| folder.is_dir() && folder.starts_with(current_folder))
         .find(|folder| sources.iter().all(|path| path.starts_with(folder)))
@@ -244,22 +255,23 @@ fn judge_objects(
     // allowed here, because the test run of that deployment judges it.
     let usage =
         |applications: &ApplicationAnalysis, redis: &Redis| config.usage(applications, redis);
-    let judged_by_run = rules::new_findings(
+    let new_in_named = rules::new_findings(
         [change.objects_before, change.objects_after],
         change.fixed_finding,
         usage,
     );
     for finding in rules::new_findings([before, after], change.fixed_finding, usage) {
-        if judged_by_run.iter().all(|known| known.id != finding.id) {
+        if new_in_named.iter().all(|known| known.id != finding.id) {
             return Err(format!("it would bring {}", finding.id));
         }
     }
 
-    let of_named = change.accepted;
+    let accepted_in_named = change.accepted;
     let mut steps = accepted.risks;
     steps.extend(accepted.initial_data_changes);
     steps.retain(|step| {
-        !of_named.risks.contains(step) && !of_named.initial_data_changes.contains(step)
+        !accepted_in_named.risks.contains(step)
+            && !accepted_in_named.initial_data_changes.contains(step)
     });
     Ok(steps)
 }

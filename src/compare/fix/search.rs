@@ -55,7 +55,7 @@ pub(super) struct FixSearch<'a> {
     pub(super) scratch: PathBuf,
     pub(super) load_options: LoadOptions,
     pub(super) outside: OutsideDeployments,
-    /// The arguments of `verify` that name files and where it runs.
+    /// The options that every trial of a deployment passes to `verify`, such as the config file.
     pub(super) path_arguments: Vec<String>,
     /// The arguments of `verify` that test the system's guarantees, if a system was named.
     pub(super) system_arguments: Option<Vec<String>>,
@@ -72,16 +72,16 @@ pub(super) struct FixTarget {
     limits: VerifyLimits,
     /// The reason, if no part of the deployment can run.
     untested_reason: Option<String>,
-    /// The results before its findings were fixed.
+    /// The results before its findings were fixed. A placeholder until `add_target` has run.
     initial: FixTrial,
-    /// The results with the fixes so far.
+    /// The results with the fixes so far. A placeholder until `add_target` has run.
     latest: FixTrial,
 }
 
 /// The state of a search.
 #[derive(Default)]
 struct SearchProgress {
-    /// The events with which the next change is tested; `None` for all.
+    /// The events of the next trial, or `None` for all. `fix_target` sets this before each change.
     events: Option<BTreeSet<Event>>,
     /// The files with the fixes so far.
     tree: FileTree,
@@ -102,7 +102,7 @@ struct GuaranteeEndings {
 
 /// The result of repairing the build errors of a deployment.
 enum BuildOutcome {
-    /// No repair is left to apply. `repaired_error` is the first error that was repaired.
+    /// No repair is left to apply. `repaired_error` is the first error that was repaired, if any.
     Finished { repaired_error: Option<String> },
     /// The deployment needs a repair that must not be applied.
     Blocked { reason: String },
@@ -125,7 +125,7 @@ struct RepairState {
     given_up: BTreeSet<FindingKey>,
     /// The findings that have had their second chance.
     retried: BTreeSet<FindingKey>,
-    /// Every change is tested with all events.
+    /// Whether every change is tested with all events. This is turned on after a rollback.
     is_thorough: bool,
 }
 
@@ -179,6 +179,7 @@ impl FixSearch<'_> {
         let outcome = cancel
             .run_until_cancelled(Box::pin(self.search(original, targets, &mut progress)))
             .await;
+        // An interruption also makes `verify` fail, and that error must not suppress the report.
         if let Some(Err(error)) = outcome
             && !cancel.is_cancelled()
         {
@@ -219,13 +220,14 @@ impl FixSearch<'_> {
         targets: Vec<FixTarget>,
         progress: &mut SearchProgress,
     ) -> Result<(), CommandError> {
+        // An overlay that the fixes make differ from its equivalent is fixed in the next round.
         let mut pending = targets;
         while !pending.is_empty() {
-            let first_new = progress.targets.len();
+            let first_new_index = progress.targets.len();
             for target in pending {
                 self.add_target(target, progress).await?;
             }
-            for index in first_new..progress.targets.len() {
+            for index in first_new_index..progress.targets.len() {
                 self.fix_target(index, progress).await?;
             }
             pending = self.split_off_diverged_overlays(progress).await?;
@@ -279,6 +281,7 @@ impl FixSearch<'_> {
             let Some(repair) = BuildRepair::for_error(&error, &BaseFolder::at(&copy)) else {
                 break;
             };
+            // This repair may change the value of a Secret, so the user has to decide on it.
             if repair.is_for_copy_only {
                 let change = repair.change;
                 let reason = format!("{error}. {change} {}", repair.risk.unwrap_or_default());
@@ -340,6 +343,8 @@ impl FixSearch<'_> {
             } else {
                 return Ok(());
             }
+
+            // Only a trial with all events can confirm the changes since the checkpoint.
             if progress.targets[index].latest.is_partial {
                 continue;
             }
@@ -368,6 +373,7 @@ impl FixSearch<'_> {
         else {
             return Ok(false);
         };
+        // The redactor learns the secrets to hide in the diff, and the names to leave readable.
         progress.redactor.objects(manifests.objects.iter().map(|object| &object.json));
         manifests.register_names(&progress.redactor);
 
@@ -415,7 +421,8 @@ impl FixSearch<'_> {
     /// Returns the edited tree, or the reason why the edits cannot be used.
     fn apply_edits(&self, tree: &FileTree, edits: &[Edit]) -> Result<FileTree, String> {
         let edited = tree.edited(&self.current_folder, edits)?;
-        // This placeholder replaces the unset passwords of a Compose file, and must not be written.
+        // Rendering a Compose file puts this placeholder in the place of each unset password. An
+        // edit that has copied it must not reach the user's files.
         if edited.contains_text(STAND_IN_PASSWORD) {
             return Err("it takes a password that the files do not hold".into());
         }
@@ -474,7 +481,7 @@ impl FixSearch<'_> {
         };
 
         if has_the_failure {
-            let for_outside = ProposedChange {
+            let proposed = ProposedChange {
                 fixed_finding: &change.failure.finding,
                 edits: change.edits,
                 files_before: &progress.tree,
@@ -483,14 +490,16 @@ impl FixSearch<'_> {
                 objects_after: &after,
                 accepted: &accepted,
             };
-            match Box::pin(self.outside.judge(&for_outside, &self.request.config)).await? {
+            match Box::pin(self.outside.judge(&proposed, &self.request.config)).await? {
                 Ok(steps) => proven.migration = steps,
                 Err(reason) => return Ok(Err(reason)),
             }
         }
 
+        // Any other deployment is tested with all events.
         let events = if has_the_failure { progress.events.as_ref() } else { None };
         let copy = &change.new_copy;
+        // The two runs overlap only on the local runtime, and not on a cluster.
         let (trial, rollout) = if self.request.selection.is_local {
             futures::join!(self.verify(target, copy, events), self.roll_out(target, &before, copy))
         } else {
@@ -574,12 +583,14 @@ impl FixSearch<'_> {
         let trust = &self.load_options.trust;
 
         let initial = progress.targets.iter().map(|target| target.initial.clone()).collect();
-        let mut before = FixTrial::merge(initial).ending;
-        if before.exit != Exit::Unusable {
+        let initial_ending = FixTrial::merge(initial).ending;
+        // If the original manifests are unusable, no guarantee can run on them.
+        let before = if initial_ending.exit == Exit::Unusable {
+            initial_ending
+        } else {
             let copy = self.copy(original, OLD_COPY)?;
-            before =
-                FixTrial::run(trust, &copy, CompareOptions::default(), arguments).await?.ending;
-        }
+            FixTrial::run(trust, &copy, CompareOptions::default(), arguments).await?.ending
+        };
 
         let after = if progress.fixes.iter().any(|fix| fix.applied) {
             let copy = self.copy(&progress.tree, NEW_COPY)?;
@@ -640,6 +651,7 @@ impl FixSearch<'_> {
             ["--event=upgrade".into(), format!("--from={}", normalize_path(&old_file).display())];
         let arguments = [&self.path_arguments[..], &upgrade, &target.arguments()].concat();
         let comparison = CompareOptions {
+            // `old_file` already holds the old version of the objects that `--with` adds.
             is_old_supplied: !target.candidate.supporting_files.is_empty(),
             ..CompareOptions::default()
         };
@@ -668,6 +680,7 @@ impl FixTarget {
             .chain([&deployment.candidate])
             .map(DeploymentCandidate::path)
             .collect();
+        // Nothing can run if the only Redis is in a release that cannot be tested.
         let first_untested = match &deployment.loaded {
             Ok((_, releases)) if deployment.redis.is_empty() => releases.untested.first(),
             _ => None,
@@ -762,9 +775,11 @@ impl RepairState {
     /// Reopens each finding whose change was tested and dropped, but only once. That change may
     /// have failed because of the fault that the latest fix has removed.
     fn retry_once(&mut self, dropped: &[NotFixed]) {
+        // A change without a diff could not be applied, and so was never tested.
         for change in dropped.iter().filter(|change| !change.diff.is_empty()) {
             let key = FindingKey::for_dropped(change);
-            if self.retried.insert(key.clone()) {
+            let is_first_retry = self.retried.insert(key.clone());
+            if is_first_retry {
                 self.given_up.remove(&key);
             }
         }

@@ -65,21 +65,30 @@ impl FileTree {
                 if mode & EXECUTE_BITS != 0 {
                     tree.executables.insert(path);
                 }
-            } else if path.is_dir() && !is_skipped && visited_folders.insert(path.canonicalize()?) {
-                pending.extend(list_folder(&path).with_context(unreadable)?);
+            } else if path.is_dir() && !is_skipped {
+                // A symbolic link may lead back to a folder that was read already.
+                let is_first_visit = visited_folders.insert(path.canonicalize()?);
+                if is_first_visit {
+                    pending.extend(list_folder(&path).with_context(unreadable)?);
+                }
             }
         }
         Ok(tree)
     }
 
-    /// Writes all files below `root`, and returns the copy of `current_folder`.
-    pub(super) fn copy_to(&self, root: &Path, current_folder: &Path) -> anyhow::Result<PathBuf> {
-        let below_root = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
-        let copy_of_here = below_root(current_folder);
-        fs::create_dir_all(&copy_of_here)?;
+    /// Writes all files below `destination`, with their whole paths: `/app/redis.yaml` becomes
+    /// `DESTINATION/app/redis.yaml`. Returns the path that `current_folder` has in the copy.
+    pub(super) fn copy_to(
+        &self,
+        destination: &Path,
+        current_folder: &Path,
+    ) -> anyhow::Result<PathBuf> {
+        let in_destination = |path: &Path| destination.join(path.strip_prefix("/").unwrap_or(path));
+        let current_folder_copy = in_destination(current_folder);
+        fs::create_dir_all(&current_folder_copy)?;
 
         for (path, content) in &self.contents {
-            let copy = below_root(path);
+            let copy = in_destination(path);
             if let Some(folder) = copy.parent() {
                 fs::create_dir_all(folder)?;
             }
@@ -88,11 +97,12 @@ impl FileTree {
                 fs::set_permissions(&copy, fs::Permissions::from_mode(EXECUTABLE_MODE))?;
             }
         }
-        Ok(copy_of_here)
+        Ok(current_folder_copy)
     }
 
     /// Returns the tree with these edits applied, or the reason why they cannot be applied.
     pub(super) fn edited(&self, current_folder: &Path, edits: &[Edit]) -> Result<Self, String> {
+        // A rule that cannot work out its change proposes no edit, or an edit that names no file.
         let files: Option<BTreeSet<&Path>> = edits.iter().map(Edit::file).collect();
         let files = match files {
             Some(files) if !files.is_empty() => files,
@@ -156,6 +166,7 @@ impl FileTree {
             return Ok(Vec::new());
         }
 
+        // The fixes were tested with all these files, so those without an edit are checked too.
         for (path, content) in &self.contents {
             let is_unchanged = fs::read(path).is_ok_and(|on_disk| on_disk == *content);
             if !is_unchanged {
@@ -197,7 +208,8 @@ impl ChangedFile<'_> {
         let mut replacement = NamedTempFile::new_in(real_path.parent().unwrap_or(Path::new("/")))?;
         replacement.write_all(self.new)?;
 
-        // Only root can give a file away. Any other user becomes its owner, as with an editor.
+        // Only root may make another user the owner of a file. If that is denied, the current user
+        // becomes the owner, as after saving the file in an editor.
         if let Err(error) = fchown(&replacement, Some(metadata.uid()), Some(metadata.gid()))
             && error.kind() != io::ErrorKind::PermissionDenied
         {

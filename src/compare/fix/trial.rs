@@ -20,19 +20,21 @@ use crate::{
         survival::{Details, Event, Survival},
     },
 };
-use std::{collections::BTreeSet, path::Path};
+use std::{cmp::Reverse, collections::BTreeSet, path::Path};
 
-/// An exit code that is not in this list counts as worse than all of these.
+/// The order in which exit codes outweigh each other when results are merged. A code that is not in
+/// this list counts as worse than all of these.
 const EXITS_WORST_FIRST: [Exit; 4] =
     [Exit::Violated, Exit::Unusable, Exit::Undecided, Exit::Conformant];
 
 /// The result of one `verify`.
 #[derive(Clone)]
 pub(super) struct FixTrial {
+    /// The results of the scenarios that ran.
     pub(super) verdict: Verdict,
     /// The exit code, with its reason.
     pub(super) ending: Ending,
-    /// Only some of the selected events ran.
+    /// Whether only some of the selected events ran, to save time.
     pub(super) is_partial: bool,
 }
 
@@ -44,6 +46,7 @@ impl FixTrial {
 
     /// Merges the results of several deployments, and keeps the worst ending.
     pub(super) fn merge(trials: Vec<Self>) -> Self {
+        // An unlisted exit code has the rank `None`, which sorts before all others.
         let rank = |exit: Exit| EXITS_WORST_FIRST.iter().position(|known| *known == exit);
         let worst = trials.iter().map(|trial| &trial.ending).min_by_key(|ending| rank(ending.exit));
         let ending =
@@ -109,10 +112,9 @@ impl FixTrial {
         // Errors go first, and then faults of the Sentinels. Such a fault can hold up an election
         // for several times `failover-timeout`, in every trial that has it.
         failures.sort_by_key(|Reported { finding, .. }| {
-            (
-                finding.severity != Severity::Error,
-                rules::category(&finding.id) != Category::Sentinel,
-            )
+            let is_error = finding.severity == Severity::Error;
+            let is_about_sentinel = rules::category(&finding.id) == Category::Sentinel;
+            Reverse((is_error, is_about_sentinel))
         });
         failures
     }
@@ -156,39 +158,46 @@ impl FixTrial {
             return Some(after.ending.reason.clone());
         }
 
-        let mut changes = Changes::default();
+        // Compare the two trials event by event, as `gate` compares two versions.
+        let mut comparison = Changes::default();
         let unnamed_system = "";
-        changes.add(
+        comparison.add(
             unnamed_system,
             &self.verdict_comparable_to(after),
             &after.verdict_comparable_to(self),
         );
-        // A new error at an event that failed before is no harm: the fixed error had hidden it. It
-        // counts only if the data fares worse too. `what` is the name of the event.
-        let worse = changes
-            .turned(&[Turn::Worse])
-            .find(|change| change.fate_got_worse() || !self.has_failed_at(&change.what))?;
 
-        let mut reasons = worse.why.clone();
+        // Suppose that `pod deleted` failed before the fix, and now fails with another error. That
+        // is no harm, because the fixed error had hidden the new one. It counts only if the data
+        // fares worse too.
+        let regression = comparison.turned(&[Turn::Worse]).find(|result| {
+            let event_name = &result.what;
+            result.fate_got_worse() || !self.has_failed_at(event_name)
+        })?;
+
+        // Use the first explanation that exists: the result's own, its findings, or the run's.
+        let mut reasons = regression.why.clone();
         if reasons.is_empty() {
-            for &index in &worse.findings {
-                let text = &changes.findings[index].finding.text;
+            for &index in &regression.findings {
+                let text = &comparison.findings[index].finding.text;
                 reasons.push(text.trim_end_matches('.').to_owned());
             }
         }
         if reasons.is_empty() {
             reasons.push(after.ending.reason.clone());
         }
-        Some(format!("{} got worse: {}", worse.what, reasons.join("; ")))
+        Some(format!("{} got worse: {}", regression.what, reasons.join("; ")))
     }
 
-    /// Whether a scenario is broken, or the run has neither a verdict nor an acknowledged write.
+    /// Whether the trial says nothing about the manifests. That is so if the test itself broke in a
+    /// scenario, or if the run neither passed nor failed and Redis never acknowledged a write.
     fn is_inconclusive(&self) -> bool {
-        let has_verdict = matches!(self.ending.exit, Exit::Conformant | Exit::Violated);
+        let passed_or_failed = matches!(self.ending.exit, Exit::Conformant | Exit::Violated);
         let has_writes = self.verdict.event_results().any(|(_, result)| result.acknowledged > 0);
         let mut scenarios = self.verdict.scenarios.iter();
         let is_broken = scenarios.any(|scenario| scenario.outcome.standing() == Standing::Broken);
-        is_broken || !(has_verdict || has_writes)
+        let has_evidence = passed_or_failed || has_writes;
+        is_broken || !has_evidence
     }
 
     /// Whether the scenario of an event is violated. `event_name` is as in reports: `pod deleted`.
@@ -203,7 +212,8 @@ impl FixTrial {
         self.verdict.event_results().map(|(_, result)| result.event).collect()
     }
 
-    /// Returns the verdict without the events that `other` has left out, if that trial is partial.
+    /// Returns this trial's verdict. If `other` ran only some of the events, the result is limited
+    /// to those, so that the two can be compared.
     fn verdict_comparable_to(&self, other: &Self) -> Verdict {
         let mut verdict = self.verdict.clone();
         if other.is_partial {
@@ -225,23 +235,27 @@ impl FixTrial {
         let ran = self.events();
         let mut chosen: BTreeSet<Event> = required.iter().copied().collect();
 
+        // Begin with the failures that show at the fewest events. Their events may also show the
+        // other failures.
         let mut events_by_failure: Vec<&Vec<Event>> =
             failures.iter().map(|failure| &failure.finding.events).collect();
         events_by_failure.sort_by_key(|events| events.len());
         for events in events_by_failure {
             let is_shown = events.iter().any(|event| chosen.contains(event));
             if !is_shown {
+                // If none of the failure's events ran, fall back on any event that did.
                 let event = events.iter().find(|event| ran.contains(event)).or(ran.first())?;
                 chosen.insert(*event);
             }
         }
 
+        // A partial trial has already left out events, so its count is no measure of a full run.
         let saves_events = self.is_partial || chosen.len() < ran.len();
         saves_events.then_some(chosen)
     }
 
-    /// Keeps only the results of the workloads that the change may alter. Any other Redis loses at
-    /// a restart only the data that it lost before the change too.
+    /// For a trial of the upgrade, keeps only the results of the workloads that the change may
+    /// alter. If another Redis loses data at a restart, it did so before the change too.
     pub(super) fn limited_to_workloads(mut self, workloads: &BTreeSet<String>) -> Self {
         self.verdict.scenarios.retain(|scenario| {
             scenario.survival.as_ref().is_none_or(|survival| workloads.contains(&survival.redis))
@@ -253,9 +267,9 @@ impl FixTrial {
     /// The list is empty if the rollout is safe.
     pub(super) fn migration_steps(&self, fixed: &Finding) -> Vec<String> {
         let findings = self.verdict.findings();
-        let is_refused =
+        let is_update_refused =
             findings.iter().any(|reported| rules::is_refused_update(&reported.finding));
-        if self.shows_that_data_is_kept() && !is_refused {
+        if self.shows_that_data_is_kept() && !is_update_refused {
             return Vec::new();
         }
 
@@ -286,7 +300,8 @@ impl FixTrial {
 
     /// Whether this trial of the upgrade has results, and each Redis with data came through safely.
     fn shows_that_data_is_kept(&self) -> bool {
-        // An upgrade that was not tried shows nothing.
+        // An upgrade that was not tried shows nothing. But if the old manifests do not even run,
+        // there is no data to keep, and that counts as a result.
         let has_results = self.verdict.event_results().next().is_some()
             || self.verdict.scenarios.iter().any(ScenarioResult::has_no_data_to_keep);
         let mut with_data =
@@ -295,19 +310,24 @@ impl FixTrial {
     }
 }
 
-/// Turns hints into ordinary findings, unless the files accept the risk. A repair can turn a hint
-/// into a warning, and must not count as worse for that.
+/// Turns hints into ordinary findings. Otherwise a fix that merely turns a hint into a warning
+/// would seem to bring a new finding, and would count as harm.
+///
+/// A hint stays one where the files accept the risk: in a Compose project for development, and for
+/// an observed loss of data that the Redis may lose.
 fn promote_hints(details: &mut Details) {
     for finding in &mut details.findings {
         let is_accepted_loss = details.may_lose_data && finding.basis == Basis::Observed;
-        if !details.for_development && !is_accepted_loss {
+        let stays_a_hint = details.for_development || is_accepted_loss;
+        if !stays_a_hint {
             finding.is_hint = false;
         }
     }
 }
 
-/// Whether the finding reports a broken limit of the config file. Such a finding is an error
-/// without a line in the manifests, and the finding that explains its cause is only a warning.
+/// Whether the finding reports that a limit of the config file, such as the longest outage, was
+/// exceeded. It is recognised as an error that points at no line of the manifests. The finding that
+/// explains its cause, and that needs the fix, is only a warning.
 fn is_broken_limit(finding: &Finding) -> bool {
     finding.place.is_none() && finding.severity == Severity::Error
 }
@@ -325,8 +345,11 @@ fn is_same_finding(left: &Reported, right: &Reported) -> bool {
     if left.finding.id != right.finding.id || left.finding.subject != right.finding.subject {
         return false;
     }
-    // A container can have several reasons not to start, so their lines must match too.
-    rules::category(&left.finding.id) != Category::Start || left.excerpt == right.excerpt
+
+    // One container can have several reasons not to start. Those findings share an id and a
+    // subject, and differ only in the lines of the manifests that they quote.
+    let is_failed_start = rules::category(&left.finding.id) == Category::Start;
+    !is_failed_start || left.excerpt == right.excerpt
 }
 
 fn is_observed_at_rollout(finding: &Finding) -> bool {

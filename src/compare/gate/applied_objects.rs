@@ -33,8 +33,8 @@ pub(super) struct AppliedObjects {
     set: Arc<ManifestSet>,
     /// The index of each object in `set`.
     positions: HashMap<ObjectKey, usize>,
-    /// The PersistentVolumeClaims and Namespaces in folders that are applied but were not rendered,
-    /// as their files write them.
+    /// The PersistentVolumeClaims and Namespaces in folders that are applied but were not rendered.
+    /// They are parsed straight from their files.
     unrendered_objects: HashMap<ObjectKey, Object>,
     /// The objects of each rendered release.
     owned: Vec<OwnedObjects>,
@@ -57,8 +57,8 @@ impl DeclaredRelease {
 
 impl AppliedObjects {
     pub(super) fn new(side: &mut ComparedSide<'_>, rendered: &RenderedDeployment) -> Self {
-        let RenderedDeployment { subject, set } = rendered;
-        let releases = subject.releases();
+        let RenderedDeployment { subject: deployment, set } = rendered;
+        let releases = deployment.releases();
         let owned = releases.map(|releases| releases.owned.clone()).unwrap_or_default();
 
         let mut declared = Vec::new();
@@ -71,10 +71,10 @@ impl AppliedObjects {
             declared.push(DeclaredRelease { summary: summary.clone(), files });
         }
 
-        let mut unrendered: BTreeSet<PathBuf> =
+        let mut unrendered_files: BTreeSet<PathBuf> =
             releases.into_iter().flat_map(Releases::skipped_files).collect();
-        unrendered.extend(files_of_unrendered(&declared, &owned, set));
-        let unrendered_objects = unrendered
+        unrendered_files.extend(files_of_unrendered(&declared, &owned, set));
+        let unrendered_objects = unrendered_files
             .iter()
             .flat_map(|file| data_holders_in(file, side.version))
             .map(|object| (object.key(), object))
@@ -85,8 +85,11 @@ impl AppliedObjects {
         Self { set: Arc::clone(set), positions, unrendered_objects, owned, declared }
     }
 
-    /// Finds an object. It also looks in the namespace `default`, because a declaration or an
-    /// object that was not rendered may lack its namespace.
+    /// Finds an object, whether it was rendered or not.
+    ///
+    /// Manifests often omit the namespace, so a key may not match exactly. A key without a
+    /// namespace also finds a rendered object in `default`. An unrendered object in `default`
+    /// matches a key with any namespace, because its file may simply name none.
     pub(super) fn find(&self, key: &ObjectKey) -> Option<&Object> {
         if let Some(position) = self.positions.get(key) {
             return Some(&self.set.objects[*position]);
@@ -107,8 +110,11 @@ impl AppliedObjects {
         rendered.chain(self.unrendered_objects.values())
     }
 
-    /// Returns the releases that apply an object. If none has rendered it, these are the innermost
-    /// releases that apply its file.
+    /// Returns the releases that apply an object directly.
+    ///
+    /// If no release has rendered the object, its file decides. When a release applies the folder
+    /// `apps`, which declares another release for `apps/redis`, both include the files of
+    /// `apps/redis`. Only the inner release then counts as their owner.
     fn owners(&self, object: &Object) -> Vec<&OwningRelease> {
         let key = object.key();
         let by_rendering: Vec<&OwningRelease> =
@@ -143,8 +149,11 @@ impl AppliedObjects {
         releases
     }
 
-    /// Returns why the change to `after` deletes the `old` object of this version, or `None` if it
-    /// stays. `new` is the object after the change; one that is created again counts as deleted.
+    /// Returns why the change from this version to `after` deletes the object `old`, or `None` if
+    /// it stays.
+    ///
+    /// `new` is the same object in `after`, if that version has it. Even then the object may be
+    /// deleted and created again, which counts as a removal.
     pub(super) fn removal(
         &self,
         after: &Self,
@@ -167,13 +176,14 @@ impl AppliedObjects {
         let old_owners = self.owners(old);
         let new_owners = new.map(|new| after.owners(new)).unwrap_or_default();
         if old_owners.is_empty() {
-            // No release applied the object before. It is removed if it is gone, or if the release
-            // of a chart has taken it over. It stays if its folder merely gets its first
-            // declaration.
-            let has_left = new.is_none_or(|new| {
-                new.is_of_chart() && !old.is_of_chart() && !new_owners.is_empty()
+            // No release applied the object before. It is removed if it is gone, or if it was a
+            // plain manifest and now comes from the chart of a release. It stays if a new release
+            // merely begins to apply its folder.
+            let is_removed = new.is_none_or(|new| {
+                let has_moved_into_chart = new.is_of_chart() && !old.is_of_chart();
+                has_moved_into_chart && !new_owners.is_empty()
             });
-            return if has_left { old.removal_without_owner() } else { None };
+            return if is_removed { old.removal_without_owner() } else { None };
         }
 
         let mut removals = Vec::new();
@@ -182,6 +192,7 @@ impl AppliedObjects {
             let declaration_removal = successor.and_then(|successor| {
                 self.removal_of_declaration(after, owner, successor, visited)
             });
+            // The release drops the object if it is no longer among the object's owners.
             let is_dropped =
                 !new_owners.iter().any(|new_owner| new_owner.is_same_declaration(owner));
             removals.extend(owner.removal_of_object(
@@ -191,7 +202,9 @@ impl AppliedObjects {
                 declaration_removal,
             ));
         }
-        // Prefer a removal that does not depend on the version of the tool.
+
+        // Some removals happen only with certain versions of the tool. Prefer one that happens with
+        // all: it has no `kept_by_versions`, and so sorts first.
         removals.into_iter().min_by_key(|removal| removal.kept_by_versions.is_some())
     }
 
@@ -202,7 +215,11 @@ impl AppliedObjects {
         equal.or_else(|| owners().find(|candidate| candidate.is_same_declaration(owner)))
     }
 
-    /// Returns why the change deletes the declaration of a release that both versions have.
+    /// Returns why the change deletes the declaration of a release that both versions have. For
+    /// example, a `HelmRelease` moves from one parent release to another, and the old parent
+    /// deletes it.
+    ///
+    /// `owner` is the release in this version, and `successor` is the same release in `after`.
     fn removal_of_declaration(
         &self,
         after: &Self,
@@ -211,6 +228,7 @@ impl AppliedObjects {
         visited: &mut BTreeSet<ObjectKey>,
     ) -> Option<ObjectRemoval> {
         let old = self.find(&owner.key)?;
+        // A release may apply its own declaration, which would make this recursion endless.
         if !visited.insert(owner.key.clone()) {
             return None;
         }
@@ -220,7 +238,8 @@ impl AppliedObjects {
     }
 }
 
-/// Returns the files of the declared releases from which no object of the `set` comes.
+/// Returns the files of each declared release that was not rendered. A release counts as rendered
+/// if it is in `owned`, or if an object of `set` comes from one of its files.
 fn files_of_unrendered(
     declared: &[DeclaredRelease],
     owned: &[OwnedObjects],
@@ -241,7 +260,7 @@ fn files_of_unrendered(
     files
 }
 
-/// Returns the claims and namespaces that a file writes.
+/// Parses a file, and returns its PersistentVolumeClaims and Namespaces.
 fn data_holders_in(file: &Path, version: &VersionCheckout) -> Vec<Object> {
     if !is_manifest_name(file) || !version.trust.is_inside_repository(file) {
         return Vec::new();

@@ -52,10 +52,11 @@ struct ValuesFile {
     chart: PathBuf,
 }
 
-/// Adds both kinds of variants to `sets`.
+/// Adds the variants of the charts to `sets`: first those with their Redis turned on, and then
+/// those with an edited values file that no release names.
 ///
-/// `tested_files` gains the values files that were used, and loses the files of a Redis that stays
-/// off.
+/// The caller uses `tested_files` to report the edits that nothing tests. This function adds the
+/// values files that it uses, and removes the files of a chart whose Redis it cannot turn on.
 pub(super) async fn add_variants(
     sides: &mut [ComparedSide<'_>; 2],
     diff: &Diff,
@@ -66,6 +67,7 @@ pub(super) async fn add_variants(
     let charts = bare_charts(sides);
     for chart in &charts {
         let files = &sides[Side::Change].inputs[&chart.name].files;
+        // The chart may be tested already, for example through a release that turns its Redis on.
         let is_tested = sets.iter().chain(system_sets).any(|set| tests_files(set, files));
         if is_tested || !sides.iter().all(|side| is_rendered(side, chart)) {
             continue;
@@ -79,9 +81,12 @@ pub(super) async fn add_variants(
         }
     }
 
-    if charts.is_empty() || !sides[Side::Change].request.selection.values.is_empty() {
+    // If the user has chosen values files with `--values`, no others are guessed.
+    let user_gave_values = !sides[Side::Change].request.selection.values.is_empty();
+    if charts.is_empty() || user_gave_values {
         return Ok(());
     }
+
     for ValuesFile { file, chart: folder } in
         unnamed_values_files(&sides[Side::Change], diff, tested_files)?
     {
@@ -111,7 +116,9 @@ fn bare_charts([before, after]: &[ComparedSide<'_>; 2]) -> Vec<BareChart> {
     charts
 }
 
-/// Whether the disruptions will be tested on this set, and it is made from all these files.
+/// Whether this set is made from all these files, and will be tested with disruptions such as a
+/// deleted pod. A set that runs the guarantees of a system, or that the change leaves equal, will
+/// not.
 fn tests_files(set: &ComparedSet, files: &BTreeSet<PathBuf>) -> bool {
     let is_for_guarantees = set.rules.is_some();
     !is_for_guarantees && set.differs() && files.is_subset(&set.sources)
@@ -126,28 +133,31 @@ fn is_rendered(side: &ComparedSide<'_>, chart: &BareChart) -> bool {
 async fn render_variant(
     sides: &mut [ComparedSide<'_>; 2],
     name: &str,
-    set_values: &[String],
+    set_arguments: &[String],
     values_file: Option<&Path>,
 ) -> Result<Option<ComparedSet>, CommandError> {
     let mut set =
         ComparedSet { name: name.trim_start_matches("./").to_owned(), ..ComparedSet::default() };
     for which_side in Side::BOTH {
         if which_side == Side::Change {
-            // The change is not trusted, but it may use whatever rendering the base has just used.
+            // The change is not trusted. It may use only the paths and URLs that the base has used,
+            // which is why the base was rendered first.
             let [before, after] = &mut *sides;
             after.version.trust.allow_what_was_used_by(&before.version.trust);
         }
         let side = &sides[which_side];
+        // A values file that the change adds gives the set no state in the base.
         if values_file.is_some_and(|file| !side.version.folder.join(file).exists()) {
             continue;
         }
 
         let mut selection = side.version.selection(side.request);
-        selection.charts.set.extend_from_slice(set_values);
+        selection.charts.set.extend_from_slice(set_arguments);
         selection.values.extend(values_file.map(Path::to_owned));
         let Ok(mut state) = render_state(side, name, &selection).await else { return Ok(None) };
         if let Some(state) = &mut state {
-            state.set_arguments = set_values.to_vec();
+            // `verify` renders the chart again, and needs the same values for that.
+            state.set_arguments = set_arguments.to_vec();
             state.values = values_file.map(Path::to_owned);
             state.needs_arguments = true;
         }
@@ -170,7 +180,9 @@ async fn render_state(
     Ok(DeploymentState::from_rendered(side, &rendered, Some(candidate)).await)
 }
 
-/// Replaces the set by one in which `--set` values have turned on another Redis.
+/// Tries `--set` arguments, such as `redis.enabled=true`, that may turn on a Redis which the
+/// chart's defaults leave off. A rendering with such a Redis replaces `set`. The search ends as
+/// soon as `set` differs between the versions, because there is then something to test.
 async fn turn_redis_on(
     sides: &mut [ComparedSide<'_>; 2],
     chart: &BareChart,
@@ -194,8 +206,10 @@ async fn turn_redis_on(
 
     let known_workloads = redis_workloads(set);
     let mut seen = BTreeSet::new();
-    for switches in attempts.iter().filter(|switches| seen.insert(*switches)).take(MAX_ATTEMPTS) {
-        if let Some(variant) = render_variant(sides, &chart.name, switches, None).await?
+    for set_arguments in
+        attempts.iter().filter(|set_arguments| seen.insert(*set_arguments)).take(MAX_ATTEMPTS)
+    {
+        if let Some(variant) = render_variant(sides, &chart.name, set_arguments, None).await?
             && !redis_workloads(&variant).is_subset(&known_workloads)
         {
             *set = ComparedSet { gaps: set.gaps.clone(), ..variant };
@@ -205,6 +219,7 @@ async fn turn_redis_on(
         }
     }
 
+    // No attempt has turned the Redis on, so nothing tests the edits of the chart's files.
     if has_disabled_redis && redis_workloads(set).is_empty() {
         tested_files.retain(|file| !set.sources.contains(file));
     }
@@ -216,8 +231,8 @@ fn redis_workloads(set: &ComparedSet) -> BTreeSet<String> {
     set.states.iter().flatten().flat_map(|state| state.redis_workloads.clone()).collect()
 }
 
-/// For each template with a Redis that rendered nothing, returns the keys of the values in its
-/// condition.
+/// Finds the templates that have a Redis and rendered no object. Returns for each the keys in the
+/// `if` that presumably turned it off, such as `redis.enabled`.
 fn template_conditions(side: &ComparedSide<'_>, chart: &BareChart) -> Vec<Vec<String>> {
     let mut rendered_files: BTreeSet<&Path> = BTreeSet::new();
     if let Some(Ok(rendered)) = side.rendered.get(&chart.name) {
@@ -300,14 +315,15 @@ fn unnamed_values_files(
     tested_files: &BTreeSet<PathBuf>,
 ) -> Result<Vec<ValuesFile>, CommandError> {
     let used = files_in_use(side);
-    let mut candidates = Vec::new();
+    let mut possible_values_files = Vec::new();
     for file in diff.edited.iter().filter(|file| is_manifest_name(file) && !used.contains(*file)) {
         let values = read_yaml(&side.version.top.join(file));
+        // A mapping with an `apiVersion` is a manifest.
         if values.is_object() && values["apiVersion"].is_null() {
-            candidates.push((file, values));
+            possible_values_files.push((file, values));
         }
     }
-    if candidates.is_empty() {
+    if possible_values_files.is_empty() {
         return Ok(Vec::new());
     }
 
@@ -317,12 +333,14 @@ fn unnamed_values_files(
         folders.into_iter().map(|folder| ChartDefaults::read(folder, root)).collect();
 
     let mut values_files = Vec::new();
-    for (file, values) in candidates {
+    for (file, values) in possible_values_files {
         let path = path_from_folder(side, file);
-        let enclosing = charts.iter().rfind(|chart| path.starts_with(&chart.folder));
-        let chart = match enclosing {
+        let enclosing_chart = charts.iter().rfind(|chart| path.starts_with(&chart.folder));
+        let chart = match enclosing_chart {
+            // These are the chart's defaults, which every rendering uses.
             Some(chart) if path == chart.folder.join("values.yaml") => None,
             Some(chart) if chart.has_most_keys_of(&values) => Some(chart),
+            // The file is outside all charts, so only its keys can show which chart it is for.
             None if !tested_files.contains(file) => best_matching_chart(&charts, &values),
             _ => None,
         };
@@ -381,7 +399,9 @@ impl ChartDefaults {
         key.split('.').fold(&self.values, |value, part| &value[part])
     }
 
-    /// Returns lists of `--set` values that invert these keys: each key alone, then all together.
+    /// Returns lists of `--set` arguments that invert these keys: each key alone, then all
+    /// together. A key without a default counts as `false`, and one that is not a boolean is
+    /// skipped.
     fn attempts_to_flip(&self, keys: &[String]) -> Vec<Vec<String>> {
         let mut switches = Vec::new();
         for key in keys {
@@ -409,7 +429,8 @@ impl ChartDefaults {
     }
 }
 
-/// Turns a path from the top of the repository into one from the version's current folder.
+/// Turns a path that is relative to the top of the repository into one that is relative to the
+/// folder from which this version is rendered. From `deploy`, `deploy/chart` becomes `chart`.
 fn path_from_folder(side: &ComparedSide<'_>, file: &Path) -> PathBuf {
     relative(&side.version.folder, &side.version.top.join(file))
 }

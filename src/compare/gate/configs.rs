@@ -47,13 +47,16 @@ const SEPARATORS: [char; 7] = [' ', ',', '[', ']', '}', '"', '\''];
 pub(super) struct UnusedConfigs {
     /// Relative to the top of the repository.
     files: BTreeSet<PathBuf>,
-    /// The user has named nothing, and so expects that the whole repository is tested.
+    /// Whether the user has named no path, system or config file, and so expects that the whole
+    /// repository is tested.
     is_whole_repository: bool,
 }
 
-/// Chooses a config file if the user has named nothing and the top of the repository has none.
-/// Returns the config files that remain unused. The choice is noted in `comparison`, the result of
-/// `gate`.
+/// Sets `request.config` to the config file that fits the change best, if the user has named
+/// nothing and the top of the repository has no config file. The choice is noted in `comparison`,
+/// the result of `gate`.
+///
+/// Returns the config files that remain unused.
 pub(super) fn choose(
     request: &mut GateRequest<'_>,
     versions: &[VersionCheckout; 2],
@@ -100,14 +103,16 @@ fn best_config_file(
         .cloned()
 }
 
-/// Whether the change touches the folder or the systems of a config file, and no manifests outside
-/// them. The file's `uses` and `accept` are not meant for other manifests.
+/// Whether a config file is meant for the whole change: the change touches the file's folder or its
+/// systems, and no manifests outside them. Settings such as `uses` and `accept` must not be applied
+/// to other manifests.
 fn covers_change(
     versions: &[VersionCheckout; 2],
     config_file: &Path,
     changed_files: &[PathBuf],
 ) -> bool {
     let mut covered = files_of_systems(&versions[Side::Change], config_file);
+    // A config file in a folder such as `examples` covers only its systems, and not that folder.
     if !is_example_path(config_file) {
         covered.push(config_file.with_file_name(""));
     }
@@ -136,7 +141,9 @@ fn is_example_path(path: &Path) -> bool {
 }
 
 impl UnusedConfigs {
-    /// Reports each unused config file that has a system which the change touches.
+    /// Reports each unused config file that has a system which the change touches. If the whole
+    /// repository was to be tested, the change is then undecided: it neither passes nor fails.
+    /// Otherwise the report only gets a remark.
     pub(super) fn report(
         &self,
         versions: &[VersionCheckout; 2],
@@ -168,8 +175,8 @@ impl UnusedConfigs {
     }
 }
 
-/// Returns the paths of a config file's systems, and the file itself. Returns nothing if it has
-/// only examples, or cannot be read in this version.
+/// Returns the paths of a config file's systems, and the file itself. Returns nothing if the file
+/// cannot be read in this version, or if it has no systems other than examples.
 fn files_of_systems(version: &VersionCheckout, config_file: &Path) -> Vec<PathBuf> {
     let Ok(Config { systems, .. }) = Config::read(&version.top.join(config_file)) else {
         return Vec::new();
@@ -206,9 +213,9 @@ pub(super) fn read(
     comparison: &mut Changes,
 ) -> Result<[Config; 2], CommandError> {
     let [base, change] = versions;
-    let new = request.config(change.root())?;
+    let change_config = request.config(change.root())?;
     let base_error = match request.config(base.root()) {
-        Ok(old) => return Ok([old, new]),
+        Ok(base_config) => return Ok([base_config, change_config]),
         Err(base_error) => base_error,
     };
 
@@ -217,24 +224,30 @@ pub(super) fn read(
     };
     let base_file = base.top.join(in_repository);
     if base_file.exists() {
-        let old = repair_base_config(request, base, &base_file, &new, comparison)?;
-        return Ok([old, new]);
+        let base_config =
+            repair_base_config(request, base, &base_file, &change_config, comparison)?;
+        return Ok([base_config, change_config]);
     }
 
     // The change adds or moves the config file, so the base gets an empty one.
     write_config(&base_file, &json!({}))?;
-    let mut old = request.config(base.root())?;
-    respect_other_configs(versions, unused, &mut old, &new, comparison);
-    Ok([old, new])
+    let mut base_config = request.config(base.root())?;
+    respect_other_configs(versions, unused, &mut base_config, &change_config, comparison);
+    Ok([base_config, change_config])
 }
 
-/// Keeps a new or moved config file from getting around the guarantees and the key `start` of the
-/// base's other config files.
+/// Handles a config file that is new or has moved, and so is empty in the base. Such a file must
+/// not get around the base's other config files.
+///
+/// For example, a change could move the config file and drop a guarantee on the way, or leave out
+/// the key `start` so that any workload may start. So a config file that is gone leaves the change
+/// undecided. And if another config file has `start`, no system of the new one may start a workload
+/// beside Redis.
 fn respect_other_configs(
     [base, change]: &[VersionCheckout; 2],
     unused: &UnusedConfigs,
-    old: &mut Config,
-    new: &Config,
+    base_config: &mut Config,
+    change_config: &Config,
     comparison: &mut Changes,
 ) {
     for other in unused.files.iter().filter(|other| !files_of_systems(base, other).is_empty()) {
@@ -246,8 +259,13 @@ fn respect_other_configs(
 
         let other_config = Config::read(&base.top.join(other));
         if other_config.is_ok_and(|config| !config.systems.start.is_empty()) {
-            old.systems.start =
-                new.systems.sources.keys().map(|system| (system.clone(), Vec::new())).collect();
+            // The limits of the base are the ones that count, and an empty list allows nothing.
+            base_config.systems.start = change_config
+                .systems
+                .sources
+                .keys()
+                .map(|system| (system.clone(), Vec::new()))
+                .collect();
         }
     }
 }
@@ -257,7 +275,7 @@ fn repair_base_config(
     request: &GateRequest<'_>,
     base: &VersionCheckout,
     file: &Path,
-    new: &Config,
+    change_config: &Config,
     comparison: &mut Changes,
 ) -> Result<Config, CommandError> {
     let broken_text =
@@ -273,30 +291,36 @@ fn repair_base_config(
             }
         }
     }
-    // An entry that the base already has must not count as written for this change.
-    valid.entry("accept").or_insert_with(|| acceptances_in(&broken_text, new));
+
+    // An `accept` entry counts only in the change that adds it. If the base lost its entries with
+    // the broken key, they would all look new. So they are restored from the change's config.
+    valid.entry("accept").or_insert_with(|| acceptances_in(&broken_text, change_config));
     write_config(file, &valid.into())?;
     comparison.note_untested(format!(
         "{} has an error before the change, so only its valid keys were compared",
         request.config_file().display()
     ));
 
-    let mut old = request.config(base.root())?;
-    keep_start_limits(&broken_text, &mut old, new);
-    if old.systems.own.is_empty() {
-        for path in dropped_features(&broken_text, file, new) {
+    let mut base_config = request.config(base.root())?;
+    keep_start_limits(&broken_text, &mut base_config, change_config);
+
+    // The base has no system with features left to compare, as when `systems` was the broken key.
+    // So look in its text for features that the change has dropped.
+    if base_config.systems.own.is_empty() {
+        for path in dropped_features(&broken_text, file, change_config) {
             comparison.undecided.push(format!(
                 "no system has the features {path} any more; keep them in the repair"
             ));
         }
     }
-    Ok(old)
+    Ok(base_config)
 }
 
-/// Returns, as JSON, the `accept` entries of `new` whose reason the broken file has too.
-fn acceptances_in(broken_text: &str, new: &Config) -> Value {
+/// Returns, as JSON, those `accept` entries of the change that the base's broken file seems to have
+/// too. An entry is recognised by the words of its reason.
+fn acceptances_in(broken_text: &str, change_config: &Config) -> Value {
     let mut entries = Vec::new();
-    for Acceptance { finding, reason, path } in &new.accept {
+    for Acceptance { finding, reason, path } in &change_config.accept {
         if reason.split_whitespace().all(|word| broken_text.contains(word)) {
             entries.push(json!({ "finding": finding, "reason": reason, "path": path }));
         }
@@ -304,24 +328,24 @@ fn acceptances_in(broken_text: &str, new: &Config) -> Value {
     Value::Array(entries)
 }
 
-/// If the base's broken config file has the key `start`, lets the change start only the workloads
-/// that this file names.
-fn keep_start_limits(broken_text: &str, old: &mut Config, new: &Config) {
-    if !old.systems.sources.is_empty() || !broken_text.contains("start:") {
+/// Restores the limits of the key `start` if they were lost with the systems of the base's broken
+/// config file. A system may then start only those of its workloads whose names occur in that file.
+fn keep_start_limits(broken_text: &str, base_config: &mut Config, change_config: &Config) {
+    if !base_config.systems.sources.is_empty() || !broken_text.contains("start:") {
         return;
     }
 
     let words: BTreeSet<&str> = words_of(broken_text).collect();
-    for system in new.systems.sources.keys() {
-        let mut workloads = new.systems.start.get(system).cloned().unwrap_or_default();
+    for system in change_config.systems.sources.keys() {
+        let mut workloads = change_config.systems.start.get(system).cloned().unwrap_or_default();
         workloads.retain(|workload| words.contains(workload.as_str()));
-        old.systems.start.insert(system.clone(), workloads);
+        base_config.systems.start.insert(system.clone(), workloads);
     }
 }
 
 /// Returns the paths of the features that the base's broken config `file` names, even under a
 /// misspelt key, and that no system has after the change.
-fn dropped_features<'t>(broken_text: &'t str, file: &Path, new: &Config) -> Vec<&'t str> {
+fn dropped_features<'t>(broken_text: &'t str, file: &Path, change_config: &Config) -> Vec<&'t str> {
     let words: Vec<&str> = words_of(broken_text).filter(|word| !["", ":"].contains(word)).collect();
     let folder = file.with_file_name("");
 
@@ -329,15 +353,17 @@ fn dropped_features<'t>(broken_text: &'t str, file: &Path, new: &Config) -> Vec<
     for pair in words.windows(2) {
         let key = pair[0].trim_matches(['{', ':']);
         let path = pair[1];
+        // One typo is allowed, as in `featurs`.
         let is_features_key = strsim::osa_distance(key, "features") <= 1;
-        if is_features_key && folder.join(path).exists() && !has_features(new, path) {
+        if is_features_key && folder.join(path).exists() && !has_features(change_config, path) {
             dropped.push(path);
         }
     }
     dropped
 }
 
-/// Whether a system of `config` has its features at a path that ends like `path`.
+/// Whether a system of `config` has its features at `path`. Only the part after the last `./` or
+/// `../` is compared, so `../tests/features` matches any path that ends in `tests/features`.
 fn has_features(config: &Config, path: &str) -> bool {
     let suffix = path.rsplit("./").next().unwrap_or(path).trim_end_matches('.');
     config.systems.own.values().any(|system| system.features.ends_with(suffix))
@@ -356,39 +382,40 @@ fn words_of(yaml: &str) -> impl Iterator<Item = &str> {
 pub(super) fn declare_built_ins_in_base(
     request: &GateRequest<'_>,
     [base, change]: &[VersionCheckout; 2],
-    [old, new]: &mut [Config; 2],
+    [base_config, change_config]: &mut [Config; 2],
 ) -> Result<(), CommandError> {
-    let added: Vec<&String> = new
+    let added: Vec<&String> = change_config
         .systems
         .built_in_names()
-        .filter(|name| !old.systems.sources.contains_key(*name))
-        .filter(|name| uses_only_files_of(base, name, new))
+        .filter(|name| !base_config.systems.sources.contains_key(*name))
+        .filter(|name| uses_only_files_of(base, name, change_config))
         .collect();
     if added.is_empty() {
         return Ok(());
     }
 
     let base_file = base.folder.join(request.config_file());
-    let mut base_keys = keys_in(&base_file);
-    let change_keys = keys_in(&change.folder.join(request.config_file()));
+    let mut base_json = keys_in(&base_file);
+    let change_json = keys_in(&change.folder.join(request.config_file()));
     for name in added {
         for key in BUILT_IN_SYSTEM_KEYS {
-            if let Some(value) = change_keys["systems"][name].get(key) {
-                base_keys["systems"][name][key] = value.clone();
+            if let Some(value) = change_json["systems"][name].get(key) {
+                base_json["systems"][name][key] = value.clone();
             }
         }
-        if !old.systems.start.is_empty() {
-            base_keys["systems"][name]["start"] = json!([]);
+        // If the base limits what may start, an added system must not get around that limit.
+        if !base_config.systems.start.is_empty() {
+            base_json["systems"][name]["start"] = json!([]);
         }
     }
 
-    write_config(&base_file, &base_keys)?;
-    *old = request.config(base.root())?;
+    write_config(&base_file, &base_json)?;
+    *base_config = request.config(base.root())?;
     Ok(())
 }
 
-/// Whether the entry of a system names only files that the base has. The base is trusted, so the
-/// change must not give it values or another chart.
+/// Whether the entry of a system names only files that the base has, and has neither `set` nor
+/// `version`. The base is trusted, so the change must not give it values or another chart.
 fn uses_only_files_of(base: &VersionCheckout, system: &str, config: &Config) -> bool {
     let systems = &config.systems;
     let mut sources = systems.variants[system].values().chain([&systems.sources[system]]);

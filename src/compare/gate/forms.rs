@@ -37,7 +37,8 @@ struct VariantNames<'n> {
     after: &'n str,
 }
 
-/// Returns one set for each form of a system that either version declares.
+/// Returns one set for each form of a system that either version declares. `sources` are the files
+/// that the system is made from.
 ///
 /// # Errors
 /// The change makes a form unreadable.
@@ -71,9 +72,12 @@ fn paired_variants<'s>(
     let removed: Vec<&str> = old.difference(&new).copied().collect();
     let added: Vec<&str> = new.difference(&old).copied().collect();
 
-    if let (&[before], &[after]) = (removed.as_slice(), added.as_slice()) {
+    if let [before] = removed[..]
+        && let [after] = added[..]
+    {
         let renamed = VariantNames { before, after };
         let form = SystemForm { names, variant: Some(renamed) };
+        // The change can borrow the base's declaration only while it still has the files for it.
         let old_files_are_gone =
             form.borrowed_selection(&sides[Side::Change], &sides[Side::Base]).is_none();
         if old_files_are_gone {
@@ -90,8 +94,9 @@ fn declared_variants<'s>(side: &'s ComparedSide<'_>, names: &SystemNames) -> BTr
     variants.keys().map(String::as_str).collect()
 }
 
-/// Returns the values files that a form uses without any other values, relative to the top of the
-/// repository. The events of that form test such a file as it is.
+/// Returns each values file that is the only source of values for a form, relative to the top of
+/// the repository. The events of that form already test such a file, so it needs no test of its
+/// own.
 pub(super) fn sole_values_files(side: &ComparedSide<'_>, systems: &[SystemNames]) -> Vec<PathBuf> {
     let selection = side.version.selection(side.request);
     let mut files = Vec::new();
@@ -133,7 +138,7 @@ impl SystemForm<'_> {
             let is_base = side.version.side == Side::Base;
             let other = &sides[side.version.side.other()];
 
-            let declared = self.selection(side, side);
+            let declared = self.own_selection(side);
             let is_declared = declared.is_some();
             let Some(selection) = declared.or_else(|| self.borrowed_selection(side, other)) else {
                 continue;
@@ -141,27 +146,30 @@ impl SystemForm<'_> {
 
             match self.render_state(side, &selection).await {
                 Ok(state) => {
-                    let form = state.map(|state| {
+                    let state = state.map(|state| {
                         state.into_system_manifests(&set.name, selection.for_path_events())
                     });
-                    set.set_state(side.version.side, form);
+                    set.set_state(side.version.side, state);
                 }
+                // The form was unreadable before the change. That is recorded as a gap: a part that
+                // could not be tested.
                 Err(problem) if is_base => {
                     let shows_redis = true;
                     let gap = CoverageGap::for_unreadable(side, &set.name, &problem, shows_redis);
                     set.gaps[Side::Base].push(gap);
                 }
+                // The change breaks a form that worked in the base.
                 Err(problem) if is_declared && set.states[Side::Base].is_some() => {
                     return Err(side.version.without_temporary_paths(&problem));
                 }
-                // The guarantees of the system report this error.
+                // The change does not declare the form, or the base has no Redis in it to compare
+                // with. The error is left to the run of the system's guarantees.
                 Err(_) => return Ok(None),
             }
         }
 
         let change = &sides[Side::Change];
-        let is_dropped =
-            set.states[Side::Change].is_none() && self.selection(change, change).is_none();
+        let is_dropped = set.states[Side::Change].is_none() && self.own_selection(change).is_none();
         if is_dropped { Ok(None) } else { Ok(Some(set)) }
     }
 
@@ -172,6 +180,12 @@ impl SystemForm<'_> {
             Some(variant) => format!("{system}/{}", variant.after),
             None => system,
         }
+    }
+
+    /// Returns the selection with which `side` renders the form as its own config file declares it.
+    /// Returns `None` if that file does not declare the form.
+    fn own_selection(&self, side: &ComparedSide<'_>) -> Option<Selection> {
+        self.selection(side, side)
     }
 
     /// Returns the selection with which `side` renders the form that the `other` version declares.
@@ -185,8 +199,8 @@ impl SystemForm<'_> {
         if !has_declared_files(side, &selection) {
             return None;
         }
-        // Freeze the record of trusted paths and URLs: values of the change must not widen what the
-        // base may reach.
+        // Each path or URL that the base uses is normally recorded as trusted. Here the base may be
+        // rendered with values of the change, which is not trusted, so nothing more is recorded.
         Some(Selection { trust: selection.trust.frozen(), ..selection })
     }
 
@@ -212,6 +226,8 @@ impl SystemForm<'_> {
         Some(selection.narrowed_to_applied_part(system, config))
     }
 
+    /// Renders the form in one version, and reduces it to the parts that matter for Redis. Returns
+    /// `None` if it has no Redis that can run.
     async fn render_state(
         &self,
         side: &ComparedSide<'_>,

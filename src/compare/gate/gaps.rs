@@ -46,15 +46,17 @@ pub(super) struct CoverageGap {
 }
 
 impl CoverageGap {
-    /// Returns the releases and resources of a deployment that cannot run on the target.
+    /// Returns a gap for each release or resource of a deployment that cannot run where the tests
+    /// run: on the local runtime or on a cluster.
     pub(super) fn find_all(
         side: &mut ComparedSide<'_>,
-        RenderedDeployment { subject, set: manifests }: &RenderedDeployment,
+        deployment: &RenderedDeployment,
     ) -> Vec<Self> {
-        let Some(releases) = subject.releases() else { return Vec::new() };
+        let manifests = &deployment.set;
+        let Some(releases) = deployment.subject.releases() else { return Vec::new() };
 
-        // `releases.declared` lacks the charts of kustomizations, so take those from the input
-        // graph.
+        // `releases.declared` lacks the Helm charts that kustomizations include. `side.graph`,
+        // which tracks the files of all releases, has them.
         let listed = side.graph.releases.iter();
         let kustomization_charts: Vec<ReleaseSummary> =
             listed.filter(|release| is_kustomization_file(&release.file)).cloned().collect();
@@ -63,8 +65,10 @@ impl CoverageGap {
 
         let mut gaps = Vec::new();
         for untested in &releases.untested {
-            // The resource of an operator can run on a cluster.
-            if side.request.selection.is_local || !untested.needs_operator {
+            // A custom resource needs its operator. That is a gap only on the local runtime, which
+            // runs no operators.
+            let can_run = untested.needs_operator && !side.request.selection.is_local;
+            if !can_run {
                 gaps.push(Self::from_untested(side, manifests, &declared, untested));
             }
         }
@@ -90,6 +94,7 @@ impl CoverageGap {
         }
 
         let mut fingerprint = untested.fingerprint.clone() + &digest_of_files(side, &files);
+        // A custom resource also changes with the objects that it names, such as a Secret.
         if let Some(resource) = untested.resource(manifests) {
             fingerprint.extend(referenced_objects(resource, &manifests.objects).map(Object::hash));
             fingerprint.push_str(&resource.key().to_string());
@@ -134,9 +139,14 @@ impl CoverageGap {
         }
     }
 
+    /// Whether the gap is a whole deployment or file, and not one release or resource in it.
+    fn is_whole(&self) -> bool {
+        self.subject.is_empty()
+    }
+
     fn message(&self) -> String {
         let Self { place, subject, reason, .. } = self;
-        if subject.is_empty() {
+        if self.is_whole() {
             reason.clone()
         } else {
             format!("{place}: {subject} was not tested: {reason}")
@@ -147,8 +157,12 @@ impl CoverageGap {
         self.subject == other.subject && self.fingerprint == other.fingerprint
     }
 
-    /// Adds the gap's finding. If the gap may hide data and is not accepted, the change is
-    /// undecided. Otherwise the finding is a warning.
+    /// Adds a finding for the gap to `changes`, the result of `gate`. `system` is the deployment or
+    /// system that has the gap.
+    ///
+    /// `may_hide_data` says that the untested part may hold data which the change endangers. The
+    /// change is then undecided, unless an `accept` entry of the config file excuses the gap.
+    /// Otherwise the finding is only a warning.
     pub(super) fn report(
         &self,
         system: &str,
@@ -156,8 +170,7 @@ impl CoverageGap {
         configs: [&Config; 2],
         changes: &mut Changes,
     ) {
-        let subject =
-            if self.subject.is_empty() { self.place.to_string() } else { self.subject.clone() };
+        let subject = if self.is_whole() { self.place.to_string() } else { self.subject.clone() };
         let mut finding =
             Finding::not_tested(subject, self.reason.clone(), Some(self.place.clone()));
         finding.accepted = self.accepted_reason(&finding.id, system, configs);
@@ -224,6 +237,8 @@ pub(super) fn compare(
     let base = &sides[Side::Base];
     let configs = sides.each_ref().map(|side| &side.config);
 
+    // Match each gap of the change with an identical one of the base. The base's gaps that remain
+    // in `only_before` were altered or removed by the change.
     let mut only_before: Vec<&CoverageGap> = gaps_before.iter().collect();
     let mut to_report = Vec::new();
     for gap in gaps_after {
@@ -233,7 +248,9 @@ pub(super) fn compare(
         };
         only_before.swap_remove(index);
 
-        let is_named_by_user = gap.subject.is_empty() && base.request.names_set(set_name);
+        // The gap is unchanged. But if the user asked for this very deployment and none of it can
+        // be read, a remark is not enough.
+        let is_named_by_user = gap.is_whole() && base.request.names_set(set_name);
         if is_named_by_user {
             to_report.push(gap);
         } else {
@@ -242,17 +259,21 @@ pub(super) fn compare(
     }
 
     for gap in &to_report {
-        // A release that the change adds has no data yet.
+        // A release that the change adds has no data yet. But a renamed release also looks new,
+        // so any gap that only the base has counts as its possible predecessor.
         let may_have_existed =
-            !only_before.is_empty() || gap.subject.is_empty() || declares(base, &gap.subject);
-        gap.report(set_name, gap.shows_redis || may_have_existed, configs, changes);
+            !only_before.is_empty() || gap.is_whole() || declares(base, &gap.subject);
+        let may_hide_data = gap.shows_redis || may_have_existed;
+        gap.report(set_name, may_hide_data, configs, changes);
     }
 
+    // Report the gaps that only the base has, unless their altered version was reported above.
     for gap in only_before {
         if to_report.iter().any(|reported| reported.subject == gap.subject) {
             continue;
         }
-        let when = if gap.subject.is_empty() { "" } else { "before the change, " };
+        // The reason of an unreadable deployment already says which version it is about.
+        let when = if gap.is_whole() { "" } else { "before the change, " };
         let former = CoverageGap { reason: format!("{when}{}", gap.reason), ..gap.clone() };
         let may_hide_data = true;
         former.report(set_name, may_hide_data, configs, changes);

@@ -43,6 +43,7 @@ pub(super) fn file_digests(
         |file: &Path| version.without_temporary_folder(&normalize_path(file)).to_owned();
     let mut digests = FileDigests::new();
 
+    // First the files that steps find by convention, and those that shell steps may use.
     let mut indirect_files = files_beside_manifests(subject, version);
     indirect_files.extend(shell_files.required.union(&shell_files.possible).cloned());
     for file in indirect_files {
@@ -58,11 +59,13 @@ pub(super) fn file_digests(
         }
     }
 
-    // In the file of a task runner, only the recipes that run count.
+    // In the file of a task runner, such as a Makefile, only the recipes that run count. This
+    // replaces any digest of the whole file from above.
     for (file, running_recipes) in &shell_files.recipes {
         digests.insert(portable_path(file), digest(running_recipes));
     }
 
+    // A file that the config file names counts byte for byte, whatever digest it got above.
     for file in files_named_by_steps(subject, version) {
         if is_readable(&file) {
             digests
@@ -76,25 +79,28 @@ fn is_executable(file: &Path) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.permissions().mode() & OWNER_EXECUTE != 0)
 }
 
-/// Returns the files that these variants of a system are made from.
+/// Returns the files that these variants of a system are made from. A variant is another form of
+/// the system's manifests, such as a kustomize overlay.
 pub(super) async fn variant_sources(
     subject: &Subject,
     variant_names: &[&String],
     version: &VersionCheckout,
     load_options: &LoadOptions,
 ) -> BTreeSet<PathBuf> {
-    let mut roots = Vec::new();
+    let mut entry_points = Vec::new();
     for name in variant_names {
         let Variant::Overlay(folder, _) = subject.variant(name).await else { continue };
+        // The variant `compose` is special: it stands for the Compose files near the manifests.
         let compose_files = if *name == "compose" {
             compose::files_of(&folder, version.root())
         } else {
             Vec::new()
         };
         let paths = if compose_files.is_empty() { vec![folder] } else { compose_files };
-        roots.extend(DeploymentCandidate::from_paths(&paths, load_options).roots(load_options));
+        entry_points
+            .extend(DeploymentCandidate::from_paths(&paths, load_options).roots(load_options));
     }
-    InputGraph::within(&version.top, load_options.clone()).inputs(&roots).files
+    InputGraph::within(&version.top, load_options.clone()).inputs(&entry_points).files
 }
 
 /// Returns the files that the custom steps of the config file name, directly or by their folder.
@@ -126,7 +132,7 @@ fn files_beside_manifests(subject: &Subject, version: &VersionCheckout) -> Vec<P
         }
     }
 
-    // The home of a kustomization is the folder that also holds those that it builds on.
+    // For an overlay, this lists a wider folder: the one that also holds the bases it builds on.
     let files_in_tree =
         || files_below(&kustomize_root_under(&tree, version.root()), version.root());
     if has_step_with(subject, Property::RunsRunbook) {

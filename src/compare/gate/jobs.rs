@@ -20,11 +20,14 @@ pub(super) enum JobKind {
     FileChecks,
     /// Scenarios that only observe a deployment, and so can share one.
     SharedScenarios,
+    /// All other scenarios of normal length. If the scenarios are not split by kind, all of them.
     Scenarios,
     /// The selected events, including the upgrade.
     Events,
+    /// Scenarios that take a long time.
     LongScenarios,
-    /// Optional events that run because the change alters a setting that decides them.
+    /// Optional events that run because the change alters a setting that decides their outcome,
+    /// such as `memory-full` after a change of the memory limit.
     CapacityEvents,
 }
 
@@ -39,8 +42,8 @@ pub(super) struct GateJob {
 }
 
 impl GateJob {
-    /// Returns the jobs of a set. Unless the target is local, each run may start a cluster, so a
-    /// set then has only one job.
+    /// Returns the jobs of a set. Only runs on the local runtime are split into several jobs.
+    /// Anywhere else each job might start a cluster of its own, so a set has only one.
     pub(super) fn plan(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<Self> {
         match &set.rules {
             Some(rules) => scenario_jobs(set, rules, request),
@@ -48,7 +51,8 @@ impl GateJob {
         }
     }
 
-    /// Counts the events that the job runs on one version of one Redis, without the upgrade.
+    /// Counts the events that the job runs on one version of one Redis, without the upgrade. For a
+    /// Redis with a single pod, the events that need several pods are left out.
     pub(super) fn event_count(&self, is_single_pod: bool) -> usize {
         let choices =
             if self.events.is_empty() { &[EventChoice::Default] } else { &self.events[..] };
@@ -84,6 +88,7 @@ fn event_jobs(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<GateJob> {
         .map(EventChoice::One)
         .collect();
     let runs_defaults = request.events.is_empty() || request.events.contains(&EventChoice::Default);
+    // With `--guarantee`, the user asks for certain Rules, and gets no events on top.
     let names_guarantees = !request.selection.guarantees.is_empty();
     if extra_events.is_empty() || !runs_defaults || names_guarantees {
         return vec![job];
@@ -94,6 +99,8 @@ fn event_jobs(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<GateJob> {
             GateJob { kind: JobKind::CapacityEvents, events: extra_events, scenarios: None };
         return vec![job, extra];
     }
+
+    // An empty list meant the default events. With the extra ones in it, they must be named.
     job.events.extend(extra_events);
     job.events.push(EventChoice::Default);
     vec![job]
@@ -112,7 +119,7 @@ fn scenario_jobs(
     // scenarios run together, in the last job that any of them belongs to.
     let edited_scenarios = rules.scenarios_of(&rules.changed_ids());
     let has_both_versions = set.states.iter().all(Option::is_some);
-    let kind_of_edited = if has_both_versions {
+    let common_kind_of_edited = if has_both_versions {
         edited_scenarios.iter().filter_map(|scenario| kind_by_scenario.get(scenario).copied()).max()
     } else {
         None
@@ -121,7 +128,7 @@ fn scenario_jobs(
     let mut by_kind = BTreeMap::<JobKind, BTreeSet<String>>::new();
     for (scenario, kind) in kind_by_scenario {
         if edited_scenarios.contains(&scenario) {
-            by_kind.entry(kind_of_edited.unwrap_or(kind)).or_default().insert(scenario);
+            by_kind.entry(common_kind_of_edited.unwrap_or(kind)).or_default().insert(scenario);
         } else if set.content_differs() {
             by_kind.entry(kind).or_default().insert(scenario);
         }
@@ -142,7 +149,8 @@ fn selected_scenarios(
 ) -> BTreeMap<String, JobKind> {
     let cases = set.cases();
 
-    // The base may have a selected Rule under another id.
+    // If the change renames the Rule that `--guarantee` selects, the base has its scenarios under
+    // another id. They are found by their fingerprints instead.
     let mut selected_ids: Vec<String> = cases.iter().map(|case| case.guarantee.clone()).collect();
     selected_ids.retain(|id| request.selection.includes_guarantee(id));
     let scenarios_of_selected_rules = rules.scenarios_of(&selected_ids);

@@ -63,7 +63,8 @@ impl<'j> ChangeJudge<'j> {
             .collect()
     }
 
-    /// Whether the change takes away something that Redis needs to start, and does not accept that.
+    /// Whether the files show that the change takes away something that Redis needs to start, and
+    /// no `accept` entry excuses that. Such a set is not run.
     fn cannot_start(&self, set: &ComparedSet) -> bool {
         set.losses
             .iter()
@@ -71,8 +72,9 @@ impl<'j> ChangeJudge<'j> {
             .any(|loss| accepted_reason(self.configs, &loss.finding.id, Some(&set.name)).is_none())
     }
 
-    /// Whether `--guarantee` excludes the set. That flag selects Rules of a system, and so leaves
-    /// out the sets for the system's events.
+    /// Whether `--guarantee` excludes the set. A system has one set for its Rules, and others for
+    /// the events on its manifests. That flag selects Rules, and so leaves out the sets for the
+    /// events.
     fn is_deselected(&self, set: &ComparedSet) -> bool {
         let is_for_events_of_system =
             set.states.iter().flatten().any(|state| state.system_flags.is_some());
@@ -100,7 +102,8 @@ impl<'j> ChangeJudge<'j> {
             add_uses(set, self.configs, changes);
         }
 
-        // Find the scenarios that could not run, although the change edits what they check.
+        // Mark the scenarios that could not run, although the change edits what they check. A
+        // guarantee that the base's config file exempts needs no test.
         let [old_config, _] = self.configs;
         for result in unguarded::find_results(set, &set_results.change.scenarios) {
             if old_config.systems.exemption(&set.name, &result.guarantee).is_none() {
@@ -113,7 +116,10 @@ impl<'j> ChangeJudge<'j> {
     fn compare(&self, set: &ComparedSet, set_results: SetResults, changes: &mut Changes) {
         let mut before = set_results.base.into_verdict();
         let mut after = set_results.change.into_verdict();
+        // The results of applying the changed manifests over the running base.
         let mut upgrade = set_results.upgrade.into_verdict();
+        // The results of the scenarios that the change edits or removes. They ran in their old
+        // wording on the changed manifests.
         let mut replaced = set_results.replaced.into_verdict();
 
         let pairs = redis_pairs(set);
@@ -121,6 +127,8 @@ impl<'j> ChangeJudge<'j> {
         for verdict in [&mut after, &mut upgrade] {
             verdict.accept(|id| accepted_reason(self.configs, id, Some(&set.name)));
         }
+
+        // A Compose service that never had a named volume is allowed to lose its data.
         let ephemeral_names = ephemeral_services(set, self.configs, &pairs);
         for verdict in [&mut before, &mut after, &mut upgrade] {
             excuse_data_loss(verdict, &ephemeral_names);
@@ -131,16 +139,17 @@ impl<'j> ChangeJudge<'j> {
             let [old_state, new_state] = &set.states;
             join_jobs(&mut before, old_state.iter().flat_map(DeploymentState::cases));
             join_jobs(&mut after, new_state.iter().flat_map(DeploymentState::cases));
+            // The change may rename or move Rules, so match up the results of both versions.
             rules.align(&mut before, &mut after, &mut replaced);
         }
-        let new_must_hold = self.new_rules_must_hold(set);
+        let new_guarantees_must_hold = self.new_rules_must_hold(set);
         changes.add_guarantees(
             &set.name,
             &GuaranteeRuns {
                 before: &before,
                 after: &after,
                 replaced: &replaced,
-                new_guarantees_must_hold: new_must_hold,
+                new_guarantees_must_hold,
             },
         );
 
@@ -148,8 +157,11 @@ impl<'j> ChangeJudge<'j> {
         excuse_regressions(&set.name, &ephemeral_names, changes);
     }
 
-    /// Whether a Rule that the change adds must pass. The first Rules of a new system may fail,
-    /// unless the change may be the cause: it alters a Redis, or the files of a built-in system.
+    /// Whether a Rule that the change adds must pass.
+    ///
+    /// In an existing system it must. The first Rules of a new system may fail, because the fault
+    /// may be older than the change. They too must pass if the change may be the cause: it alters a
+    /// Redis, or the files of a system that comes with this program.
     fn new_rules_must_hold(&self, set: &ComparedSet) -> bool {
         let existed_before = set.states[Side::Base].is_some();
         let may_be_the_cause =
@@ -168,7 +180,8 @@ impl<'j> ChangeJudge<'j> {
 
         let is_only_upgrade =
             set.rules.is_none() && self.request.events == [EventChoice::One(Event::Upgrade)];
-        if is_only_upgrade && changes.changes.iter().all(|change| change.system != set.name) {
+        let has_results = changes.changes.iter().any(|result| result.system == set.name);
+        if is_only_upgrade && !has_results {
             changes.undecided.push(format!(
                 "{} changed, and no upgrade could be tested on it; run gate without --event",
                 set.name
@@ -176,7 +189,8 @@ impl<'j> ChangeJudge<'j> {
         }
     }
 
-    /// Applies the config file to the results of all sets.
+    /// Completes the results of all sets with the Rules that the change removes, and then applies
+    /// the exemptions and the `accept` entries of the config file.
     pub(super) fn accept(&self, changes: &mut Changes) {
         let [old, new] = self.configs;
         changes.add_removed_rules();
@@ -184,8 +198,9 @@ impl<'j> ChangeJudge<'j> {
         changes.accept(|id, path| accepted_reason(self.configs, id, path));
     }
 
-    /// Adds the losses that only the files show, and a remark on each `accept` entry that is too
-    /// old to count.
+    /// Adds the predicted losses: the things that the change takes away, as the files show without
+    /// a run. Also adds a remark on each `accept` entry that would let the change pass, if the base
+    /// did not already have it.
     pub(super) fn finish(&self, changes: &mut Changes) {
         for set in self.sets {
             add_losses(set, self.configs, changes);
@@ -193,11 +208,11 @@ impl<'j> ChangeJudge<'j> {
 
         let [old, new] = self.configs;
         let is_strict = false;
-        let blocking_ids: Vec<&str> =
+        let ids_that_block: Vec<&str> =
             changes.suggested_accept_entries(is_strict).into_iter().map(|(id, _path)| id).collect();
         let mut remarks = Vec::new();
         for entry in &new.accept {
-            if old.accept.contains(entry) && blocking_ids.contains(&entry.finding.as_str()) {
+            if old.accept.contains(entry) && ids_that_block.contains(&entry.finding.as_str()) {
                 remarks.push(format!(
                     "{} was accepted for an earlier change; edit its reason to accept it again",
                     entry.finding
@@ -241,8 +256,9 @@ fn aliases(set_name: &str, config: &Config) -> Vec<PathBuf> {
     aliases
 }
 
-/// Reports which Rules of a system did not run. They block nothing if something else has tested the
-/// changed Redis.
+/// Reports the Rules of a system that did not run, because `--event` left them out or because they
+/// are drafts. The change is undecided only if it alters a Redis which neither a Rule nor an event
+/// has tested.
 fn add_untested_rules(
     set: &ComparedSet,
     set_results: &SetResults,
@@ -270,12 +286,13 @@ fn add_untested_rules(
         count => changes.remarks.push(format!("{name} has {count} drafts, which are not tested")),
     }
 
+    // Without `--guarantee`, the events test the system's Redis too, in a set of their own.
     let runs_events = set.rules.is_some() && request.selection.guarantees.is_empty();
-    let has_no_verdict =
+    let all_skipped_or_broken =
         set_results.change.scenarios.iter().all(|result| {
             matches!(result.outcome, Outcome::Skipped { .. } | Outcome::Broken { .. })
         });
-    if set.alters_redis() && has_no_verdict && !runs_events {
+    if set.alters_redis() && all_skipped_or_broken && !runs_events {
         changes
             .undecided
             .push(format!("{name} changed, and none of the selected guarantees could be tested"));
@@ -302,6 +319,8 @@ fn join_jobs(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
             .scenarios
             .extract_if(.., |result| is_result_of(result, &case.guarantee, &case.scenario));
         for mut result in results_of_case {
+            // One job set this mark without the results of the others. `mark_untried` sets it again
+            // below, if it still holds.
             if result.gap == Some(GuaranteeGap::OnlySideChecks) {
                 result.gap = None;
             }
@@ -321,6 +340,7 @@ fn redis_pairs(set: &ComparedSet) -> Vec<RedisPair> {
     let new_roles = Roles::of(&new.needed_objects);
 
     let mut pairs = Vec::new();
+    // `counterparts` gives, for each Redis of the change, its index in the base if it has one.
     for (old_index, after) in old_roles.counterparts(&new_roles).into_iter().zip(new_roles.redis) {
         if let Some(old_index) = old_index {
             pairs.push(RedisPair { before: old_roles.redis[old_index].clone(), after });
@@ -329,7 +349,8 @@ fn redis_pairs(set: &ComparedSet) -> Vec<RedisPair> {
     pairs
 }
 
-/// Gives each Redis in the results of the base the names that it has after the change.
+/// Gives each Redis in the results of the base the workload and container names that it has after
+/// the change. Otherwise the results of a renamed Redis would not be matched with each other.
 fn apply_new_names(before: &mut Verdict, pairs: &[RedisPair]) {
     for scenario in &mut before.scenarios {
         let Some(survival) = scenario.survival.as_deref_mut() else { continue };
@@ -413,23 +434,26 @@ fn is_about_persistence(finding: &Finding) -> bool {
 
 /// Withdraws each regression in which an ephemeral service loses writes, unless it comes with an
 /// error or with a finding about a client.
+///
+/// Each entry of `changes.changes` is one result in both versions, and its `turn` says whether that
+/// result got better, got worse or stayed the same.
 fn excuse_regressions(set_name: &str, ephemeral_names: &[String], changes: &mut Changes) {
-    for change in &mut changes.changes {
-        let is_excusable = change.system == set_name && ephemeral_names.contains(&change.subject);
-        let is_new_loss = change.turn == Turn::Worse && loses_writes(change);
+    for result in &mut changes.changes {
+        let is_excusable = result.system == set_name && ephemeral_names.contains(&result.subject);
+        let is_new_loss = result.turn == Turn::Worse && loses_writes(result);
         if !is_excusable || !is_new_loss {
             continue;
         }
 
-        let mut findings = change.findings.iter().map(|&index| &changes.findings[index].finding);
+        let mut findings = result.findings.iter().map(|&index| &changes.findings[index].finding);
         if !findings.any(is_error_or_about_client) {
-            change.turn = Turn::Same;
+            result.turn = Turn::Same;
         }
     }
 }
 
-fn loses_writes(change: &Change) -> bool {
-    change.after == Some(Found::Fate(Fate::Loses))
+fn loses_writes(result: &Change) -> bool {
+    result.after == Some(Found::Fate(Fate::Loses))
 }
 
 fn is_error_or_about_client(finding: &Finding) -> bool {
@@ -447,7 +471,8 @@ fn add_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
             continue;
         }
 
-        // The change closes a route to Redis, and no run has tested the clients that used it.
+        // The change closes a route to Redis, such as the port of a Service, and no run has tested
+        // the clients that used it. `is_partial` makes the report say that it is incomplete.
         if loss.id == ROUTE_CLOSED {
             changes.is_partial = true;
         }
@@ -480,8 +505,8 @@ fn reports_loss(run_finding: &Finding, loss: &Finding, has_one_redis: bool) -> b
         return true;
     }
 
-    // A client that fails in a run shows the effect of these losses, unless it may be the client of
-    // another Redis.
+    // A closed route shows in a run as a client that fails. With more than one Redis that proves
+    // nothing, because the client may belong to another one.
     let is_effect = match loss.id.as_str() {
         ROUTE_CLOSED => has_one_redis && category(&run_finding.id) == Category::Client,
         WORKLOAD_NOT_RESTARTED => run_finding.id == loss.id,
@@ -494,6 +519,7 @@ fn reports_loss(run_finding: &Finding, loss: &Finding, has_one_redis: bool) -> b
 /// something because the change is not trusted, or if a new image cannot be pulled.
 fn add_remarks(set: &ComparedSet, set_results: &SetResults, changes: &mut Changes) {
     let SetResults { base: before, change: after, upgrade, .. } = set_results;
+    // If only the upgrade ran, its remarks stand for those of the change.
     let remarks = if after.scenarios.is_empty() { &upgrade.remarks } else { &after.remarks };
 
     for refusal in remarks.iter().filter(|remark| remark.kind == RemarkKind::Refusal) {
@@ -513,6 +539,7 @@ fn add_remarks(set: &ComparedSet, set_results: &SetResults, changes: &mut Change
             RemarkKind::Note => !before.remarks.contains(remark),
             // A substitute ran in place of an image or a container runtime.
             RemarkKind::StandIn | RemarkKind::FailedPull { .. } => true,
+            // A refusal was reported above, as a reason why the change is undecided.
             RemarkKind::Refusal => false,
         };
         if is_shown {
@@ -532,16 +559,17 @@ fn add_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
     let ephemeral_names = ephemeral_services(set, configs, &redis_pairs(set));
 
     let mut remarks = Vec::new();
-    for change in changes.turned(&[Turn::Same]) {
-        if change.system != set.name || !loses_writes(change) {
+    for result in changes.turned(&[Turn::Same]) {
+        if result.system != set.name || !loses_writes(result) {
             continue;
         }
-        let why = if ephemeral_names.contains(&change.subject) {
+        let why = if ephemeral_names.contains(&result.subject) {
             "it had no named volume before either"
         } else {
             "it is a stated cache, or all its clients use it as one"
         };
-        let text = format!("{} loses writes, which passes because {why}", change.subject);
+        let text = format!("{} loses writes, which passes because {why}", result.subject);
+        // For a Compose file, `in_input_terms` replaces the words of Kubernetes by Compose's.
         remarks.push(changes.in_input_terms(&set.name, &text));
     }
     changes.remarks.extend(remarks);

@@ -100,10 +100,12 @@ pub(crate) fn compare(
     let changed_files =
         repository.changed(&commits.base, &commits.head).map_err(anyhow::Error::from)?;
 
-    // Paths are relative to the current folder (`repository.below`) only if the user names a path,
-    // a system or a config file. Otherwise the whole repository is compared, from its top.
+    // `report.folder` is the folder of the repository that all paths are relative to. It stays the
+    // top, and the whole repository is compared, unless the user names a path, a system or a config
+    // file. Then it is the user's current folder.
     if !request.selection.names_given().is_empty() || request.config.is_some() {
-        report.folder.clone_from(&repository.below);
+        let current_subfolder = &repository.below;
+        report.folder.clone_from(current_subfolder);
     }
     let in_version =
         |path: &Path| path_in_version(path, current_folder, &repository, &report.folder);
@@ -121,6 +123,7 @@ pub(crate) fn compare(
 
     let changes = &mut report.changes;
     let config_files = repository.files_named(config_file::FILE).map_err(anyhow::Error::from)?;
+    // This may also set `request.config`.
     let unused_configs =
         configs::choose(&mut request, &versions, &config_files, &changed_files, changes);
     test_versions(&mut request, runtime, cancel, versions, &changed_files, &unused_configs, changes)
@@ -178,8 +181,8 @@ fn uncommitted_remark(count: usize) -> String {
     format!("{files} changes that are not committed and were not tested")
 }
 
-/// Rewrites a path of the command line so that each version finds its own copy of the file,
-/// however the user named it.
+/// Rewrites a path of the command line so that each version finds its own copy of the file, however
+/// the user named it. In a repository at `/repo`, for example, `/repo/deploy` becomes `deploy`.
 ///
 /// `subfolder` is the folder of the repository from which the versions resolve their paths.
 fn path_in_version(
@@ -190,13 +193,19 @@ fn path_in_version(
 ) -> PathBuf {
     let absolute = normalize_path(&current_folder.join(path));
     let Ok(from_top) = absolute.strip_prefix(&repository.top) else {
+        // The path leads out of the repository, so both versions share the one real file.
         return if absolute.exists() { absolute } else { path.to_owned() };
     };
+
+    // A relative path is already right if the versions start from the current folder. One that does
+    // not exist is kept too, because it may be no path at all but the name of a system.
     let resolves_from_current_folder = subfolder == repository.below;
     if path.is_relative() && (resolves_from_current_folder || !absolute.exists()) {
         return path.to_owned();
     }
 
+    // Go up from `subfolder` to the top, and down to the file. The final `.` keeps the path of the
+    // top itself from being empty, and `components` drops it from any other path.
     let up_to_top = subfolder.iter().map(|_| Path::new(".."));
     let from_subfolder: PathBuf = up_to_top.chain([from_top, Path::new(".")]).collect();
     from_subfolder.components().collect()
@@ -233,11 +242,16 @@ fn test_versions(
 ) -> Result<(), CommandError> {
     let mut configs = configs::read(request, &versions, unused_configs, changes)?;
     configs::declare_built_ins_in_base(request, &versions, &mut configs)?;
+
+    // Complete the request with what the config files say.
     applications::choose(request, &configs, changes)?;
     select_systems_by_guarantee(request, &configs, &versions)?;
 
+    // The request is final from here on.
     let request = &*request;
     systems::refuse_examples(request, &configs, &versions[Side::Change])?;
+
+    // The change may come from anyone, so restrict what it can reach before it is rendered.
     if !request.trust_change {
         untrusted::confine(
             &mut versions,
@@ -253,14 +267,19 @@ fn test_versions(
     let Some(rendered) = rendered else { return Err(CommandError::interrupted()) };
     let mut sets = rendered?;
 
-    // At this stage, `is_partial` can only mean that the base is broken.
-    if changes.is_partial {
+    // `is_partial` says that something went untested. Nothing has run yet, so the only possible
+    // cause is that a part of the base could not be read.
+    let base_is_broken = changes.is_partial;
+    if base_is_broken {
         repaired::check_features(&versions, changed_files, &sets, changes);
     }
+
+    // Shell steps get the base's version of the scripts that an untrusted change edits.
     untrusted::hold_back_programs(&mut versions, changed_files, &mut sets, changes)?;
     sets.retain(ComparedSet::differs);
     unused_configs.report(&versions, changed_files, &sets, changes);
 
+    // An error of the runs is returned last, so that the results so far are cached and reported.
     let runs = runs::GateRuns::new(&versions, &configs, request);
     let outcome = runtime.block_on(Box::pin(schedule::run_sets(&runs, &sets, cancel, changes)));
     runs.cache.save();

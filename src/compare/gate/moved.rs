@@ -34,6 +34,9 @@ impl PossibleMove {
 
     /// Whether the `other` move makes this one a guess: it is just as likely, it involves one of
     /// the same sets, and choosing it would compare different content.
+    ///
+    /// For example, `a/redis` is removed, and `b/redis` and `c/redis` are added with different
+    /// settings. Either may be its successor.
     fn is_rivalled_by(self, other: Self, sets: &[ComparedSet]) -> bool {
         if self.likeness != other.likeness || !self.shares_a_set_with(other) {
             return false;
@@ -65,6 +68,8 @@ pub(super) fn merge_moved_sets(
             ));
         }
 
+        // The added set takes over the base's half of the removed one. That leaves the removed set
+        // empty, and it is dropped below.
         sets[best.to].states[Side::Base] = sets[best.from].states[Side::Base].take();
         sets[best.to].names[Side::Base] = sets[best.from].names[Side::Base].take();
         sets[best.to].gaps[Side::Base] = std::mem::take(&mut sets[best.from].gaps[Side::Base]);
@@ -101,7 +106,9 @@ fn likeness_of(
         return None;
     }
 
-    // Files that stay where they were, and that nothing applies any more, have not moved.
+    // Suppose that the change deletes a kustomization, and keeps the folder that it applied. That
+    // folder now appears as a deployment of its own, but nothing has moved: the base had it too,
+    // and nothing applies it any more.
     if removed.applies_other_files && added.is_unpaired && base_folder.join(&added.name).exists() {
         return None;
     }
@@ -129,10 +136,13 @@ fn redis_names(set: &ComparedSet, side: Side) -> Vec<&String> {
     set.states[side].iter().flat_map(|state| &state.redis_workloads).chain(from_gaps).collect()
 }
 
-/// A new kustomization that builds on an old one, on which nothing was built before.
+/// A kustomization that the change adds, and that builds on an existing one which had no overlay
+/// before. For example, the change adds `overlays/prod` to a repository that had only `redis`.
 pub(super) struct FirstOverlay {
+    /// The name of the new kustomization.
     overlay: String,
-    /// The name of the old kustomization.
+    /// The name of the existing kustomization. This is a base in the sense of kustomize, and not
+    /// the version before the change.
     pub(super) base: String,
 }
 
@@ -141,15 +151,19 @@ pub(super) fn first_overlays([before, after]: &[ComparedSide<'_>; 2]) -> Vec<Fir
     let old_kustomizations = kustomizations(before);
     let mut overlays = Vec::new();
     for overlay in kustomizations(after) {
-        if before.inputs.contains_key(overlay) {
+        let existed_before = before.inputs.contains_key(overlay);
+        if existed_before {
             continue;
         }
 
-        for &base in &old_kustomizations {
+        for &underlying in &old_kustomizations {
             let had_overlay =
-                || old_kustomizations.iter().any(|other| builds_on(before, other, base));
-            if builds_on(after, overlay, base) && !had_overlay() {
-                overlays.push(FirstOverlay { overlay: overlay.to_owned(), base: base.to_owned() });
+                || old_kustomizations.iter().any(|other| builds_on(before, other, underlying));
+            if builds_on(after, overlay, underlying) && !had_overlay() {
+                overlays.push(FirstOverlay {
+                    overlay: overlay.to_owned(),
+                    base: underlying.to_owned(),
+                });
             }
         }
     }
@@ -168,25 +182,28 @@ fn kustomizations<'s>(side: &'s ComparedSide<'_>) -> Vec<&'s str> {
         .collect()
 }
 
-/// Whether the kustomization `overlay` reads all files of the kustomization `base`.
-fn builds_on(side: &ComparedSide<'_>, overlay: &str, base: &str) -> bool {
-    let Some(base_inputs) = side.inputs.get(base) else { return false };
-    overlay != base && base_inputs.files.is_subset(&side.inputs[overlay].files)
+/// Whether the kustomization `overlay` reads all files of the kustomization `underlying`.
+fn builds_on(side: &ComparedSide<'_>, overlay: &str, underlying: &str) -> bool {
+    let Some(underlying_inputs) = side.inputs.get(underlying) else { return false };
+    overlay != underlying && underlying_inputs.files.is_subset(&side.inputs[overlay].files)
 }
 
 /// Treats each first overlay as an upgrade of the kustomization that it builds on, if both have a
 /// Redis of the same namespace and name. Such an overlay is applied over the data of that
 /// kustomization.
 pub(super) fn pair_overlays(sets: &mut [ComparedSet], sides: &[ComparedSide<'_>; 2]) {
-    for names in first_overlays(sides) {
-        let Some(overlay_index) = position_of(sets, &names.overlay) else { continue };
-        let Some(base_index) = position_of(sets, &names.base) else { continue };
+    for first_overlay in first_overlays(sides) {
+        let Some(overlay_index) = position_of(sets, &first_overlay.overlay) else { continue };
+        let Some(underlying_index) = position_of(sets, &first_overlay.base) else { continue };
+        // The overlay must have a Redis only after the change.
         let [None, Some(overlay_state)] = &sets[overlay_index].states else { continue };
-        let Some(base_state) = &sets[base_index].states[Side::Base] else { continue };
+        let Some(underlying_state) = &sets[underlying_index].states[Side::Base] else { continue };
 
-        if !base_state.redis_workloads.is_disjoint(&overlay_state.redis_workloads) {
-            let base_state = base_state.clone();
-            sets[overlay_index].set_state(Side::Base, Some(base_state));
+        let shares_a_redis =
+            !underlying_state.redis_workloads.is_disjoint(&overlay_state.redis_workloads);
+        if shares_a_redis {
+            let underlying_state = underlying_state.clone();
+            sets[overlay_index].set_state(Side::Base, Some(underlying_state));
         }
     }
 }

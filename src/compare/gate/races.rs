@@ -31,11 +31,11 @@ use std::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How often a job is repeated. A scenario that passes half the time in both versions then looks
-/// worse three times in a row in only one of 64 changes.
+/// How often a job is repeated. A scenario that passes half the time in both versions looks worse
+/// in one run of four. With two repeats, it looks worse in all three runs only once in 64 times.
 const REPEATS: usize = 2;
 
-/// A regression that timing may have decided.
+/// A regression that a race may have caused.
 struct Suspect<'s> {
     set: &'s ComparedSet,
     /// Its index in [`Changes::changes`].
@@ -51,25 +51,30 @@ struct TimedJob {
     took: Duration,
 }
 
-/// Withdraws the regressions that do not repeat, quickest first. The first one that repeats decides
-/// the exit code, so the search ends there.
+/// Repeats the suspects, quickest first, and withdraws from the `report` those that do not recur.
+/// The first one that recurs decides the exit code, so the search ends there.
+///
+/// The report has one [`Change`] for each event or guarantee. Its `turn` says how the result after
+/// the change compares with that of the base.
 pub(super) async fn repeat(
     runs: &GateRuns<'_>,
     judge: &ChangeJudge<'_>,
     results: &[(&ComparedSet, SetResults)],
     cancel: &CancellationToken,
-    changes: &mut Changes,
+    report: &mut Changes,
 ) -> Result<(), CommandError> {
-    let suspects = find_suspects(results, changes);
-    let has_certain_regression = suspects.len() < changes.turned(&[Turn::Worse]).count();
+    let suspects = find_suspects(results, report);
+    let regression_count = report.turned(&[Turn::Worse]).count();
+    let has_certain_regression = suspects.len() < regression_count;
     if has_certain_regression {
         return Ok(());
     }
 
     let mut suspects = suspects.into_iter();
-    while let Some(Suspect { set, change_index: index, jobs }) = suspects.next() {
-        let change = &changes.changes[index];
-        let name = changes.in_input_terms(&change.system, change.short_name());
+    while let Some(Suspect { set, change_index, jobs }) = suspects.next() {
+        let regression = &report.changes[change_index];
+        // A Compose file gets its own names back, in place of the Kubernetes ones.
+        let name = report.in_input_terms(&regression.system, regression.short_name());
         (runs.request.progress)(&format!(
             "repeating {name} in {}, because a race may have made it worse",
             set.name
@@ -78,15 +83,19 @@ pub(super) async fn repeat(
         let mut repeats_not_worse = Changes::default();
         for TimedJob { job, .. } in &jobs {
             let mut repeats = run_again(runs, judge, set, job, cancel).await?;
-            repeats.retain(|repeat| repeat.turn_of(change) != Some(Turn::Worse));
+            repeats.retain(|repeat| repeat.turn_of(regression) != Some(Turn::Worse));
             let was_worse_each_time = repeats.is_empty();
             if was_worse_each_time {
-                changes.note_unrepeated_races(suspects.map(|suspect| suspect.change_index));
+                let remaining_suspects = suspects.map(|suspect| suspect.change_index);
+                report.note_unrepeated_races(remaining_suspects);
                 return Ok(());
             }
             repeats_not_worse.changes.extend(repeats.into_iter().flat_map(|repeat| repeat.changes));
         }
-        changes.withdraw_unless_repeated(index, &repeats_not_worse);
+
+        // No job was worse each time, so the regression is withdrawn. The repeats decide whether
+        // it is reported as a race, or as a result that could not be repeated.
+        report.withdraw_unless_repeated(change_index, &repeats_not_worse);
     }
     Ok(())
 }
@@ -105,7 +114,8 @@ async fn run_again(
 
     // Every run is awaited, so that it can clean up.
     let mut outcomes = join_all(repeats).await;
-    // A run that fails interrupts the others, so its error comes first.
+    // A run that fails interrupts the others. Sort the interrupts last, so that the error that is
+    // returned is the cause.
     outcomes.sort_by_key(|outcome| outcome.as_ref().is_err_and(CommandError::is_interrupt));
     outcomes.into_iter().map(|set_results| Ok(judge.judge_alone(set, &set_results?))).collect()
 }
@@ -113,15 +123,15 @@ async fn run_again(
 /// Returns the regressions that may be races, the quickest to repeat first.
 fn find_suspects<'s>(
     results: &[(&'s ComparedSet, SetResults)],
-    changes: &Changes,
+    report: &Changes,
 ) -> Vec<Suspect<'s>> {
     let mut suspects = Vec::new();
     for (set, set_results) in results {
-        for index in possible_races(set, set_results, changes) {
-            let change = &changes.changes[index];
+        for index in possible_races(set, set_results, report) {
+            let regression = &report.changes[index];
             let jobs = match &set.rules {
-                Some(rules) => jobs_of_guarantee(set, rules, set_results, &change.subject),
-                None => Vec::from_iter(job_of_event(set_results, change)),
+                Some(rules) => jobs_of_guarantee(set, rules, set_results, &regression.subject),
+                None => Vec::from_iter(job_of_event(set_results, regression)),
             };
             suspects.push(Suspect { set, change_index: index, jobs });
         }
@@ -132,26 +142,29 @@ fn find_suspects<'s>(
 }
 
 /// Returns the indices in [`Changes::changes`] of the regressions of this set that may be races.
-fn possible_races(set: &ComparedSet, set_results: &SetResults, changes: &Changes) -> Vec<usize> {
+fn possible_races(set: &ComparedSet, set_results: &SetResults, report: &Changes) -> Vec<usize> {
+    // Timing does not usually decide what happens to a Redis with a single pod.
     let after = set.states[Side::Change].as_ref();
     let has_single_pod =
         |subject: &str| after.is_none_or(|state| state.is_single_pod(Some(subject)));
-    let mut races = changes.possible_races(&set.name, has_single_pod);
+    let mut races = report.possible_races(&set.name, has_single_pod);
 
-    // The guarantees and the events of a system are two sets with the same name.
+    // The guarantees and the events of a system are two sets with the same name, so the name has
+    // found the regressions of both. Keep those of this set.
+    let is_set_of_events = set.rules.is_none();
     races.retain(|index| {
-        let change = &changes.changes[*index];
-        if change.is_of_guarantee() {
-            set.has_guarantees() && !fails_on_files(set, set_results, &change.subject)
+        let regression = &report.changes[*index];
+        if regression.is_of_guarantee() {
+            set.has_guarantees() && !fails_on_files(set, set_results, &regression.subject)
         } else {
-            set.rules.is_none()
+            is_set_of_events
         }
     });
     races
 }
 
-/// Whether the change violates a scenario of the guarantee that only reads files and that passed
-/// in the base.
+/// Whether the change violates a scenario of the guarantee that only reads files and that passed in
+/// the base. No race can explain that.
 fn fails_on_files(set: &ComparedSet, set_results: &SetResults, guarantee: &str) -> bool {
     let passed = passed_in_base(set, set_results);
     let violated = scenarios_where(set, set_results, Side::Change, |case, result| {
@@ -163,9 +176,9 @@ fn fails_on_files(set: &ComparedSet, set_results: &SetResults, guarantee: &str) 
 }
 
 /// Returns the job that repeats an event, or `None` if the regression is not that of an event.
-fn job_of_event(set_results: &SetResults, change: &Change) -> Option<TimedJob> {
+fn job_of_event(set_results: &SetResults, regression: &Change) -> Option<TimedJob> {
     // For an event, `what` is its description, such as `pod deleted`.
-    let event = Event::from_words(&change.what)?;
+    let event = Event::from_words(&regression.what)?;
     let mut events = vec![EventChoice::One(event)];
     // An upgrade is compared with a rollout of the base.
     if event == Event::Upgrade {
@@ -187,20 +200,22 @@ fn jobs_of_guarantee(
     guarantee: &str,
 ) -> Vec<TimedJob> {
     let guarantee_scenarios = rules.scenarios_of(&[guarantee.to_owned()]);
-    let mut suspects =
+    let mut maybe_worse =
         scenarios_where(set, set_results, Side::Change, |_, result| may_be_worse(result));
-    suspects.retain(|scenario, _| guarantee_scenarios.contains(scenario));
+    maybe_worse.retain(|scenario, _| guarantee_scenarios.contains(scenario));
 
-    // An edited Rule can be judged only with both versions of all its scenarios.
+    // An edited Rule can be judged only with both versions of all its scenarios, so they form a
+    // single job.
     if rules.changed_ids().iter().any(|id| id == guarantee) {
-        let longest = suspects.into_values().max().unwrap_or_default();
+        let longest = maybe_worse.into_values().max().unwrap_or_default();
         return vec![job_of_scenarios(guarantee_scenarios, longest)];
     }
 
     let passed = passed_in_base(set, set_results);
-    let mut suspects = Vec::from_iter(suspects);
-    suspects.sort_by_key(|(scenario, took)| (!passed.contains_key(scenario), *took));
-    suspects
+    // The scenarios that passed in the base come first, and among them the quickest.
+    let mut maybe_worse = Vec::from_iter(maybe_worse);
+    maybe_worse.sort_by_key(|(scenario, took)| (!passed.contains_key(scenario), *took));
+    maybe_worse
         .into_iter()
         .map(|(scenario, took)| job_of_scenarios(BTreeSet::from([scenario]), took))
         .collect()

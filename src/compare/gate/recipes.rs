@@ -11,10 +11,13 @@ use std::{collections::BTreeSet, path::Path, sync::LazyLock};
 
 /// The target that runs if a command names none.
 const DEFAULT_TARGET: &str = "default";
+/// The index of the recipe that holds the text that applies to every target.
+const SHARED_RECIPE: usize = 0;
 /// The top-level keys of a Taskfile that apply to every task.
 const SHARED_KEYS: [&str; 4] = ["vars", "env", "dotenv", "includes"];
 
-/// The programs of each task runner, and the lower-case names of the files that they read.
+/// The task runners. Each pair has the names of the programs, and the lower-case names of the files
+/// that they read.
 const RUNNERS: [(&[&str], &[&str]); 4] = [
     (&["make"], &["makefile", "gnumakefile"]),
     (&["just"], &["justfile", ".justfile"]),
@@ -72,7 +75,7 @@ fn is_requested(target: &str, requested: &BTreeSet<String>) -> bool {
 
 /// Whether a word names the target with a namespace, or matches it with a `*`.
 fn selects_target(word: &str, target: &str) -> bool {
-    // A Taskfile that is included as `db` has the task `db:restore`.
+    // If a Taskfile is included as `db`, the word `db:restore` selects its task `restore`.
     let is_namespaced = word.strip_suffix(target).is_some_and(|start| start.ends_with(':'));
     is_namespaced || (word.contains('*') && Glob::stars(word).matches(target))
 }
@@ -100,6 +103,9 @@ pub(super) fn has_recipes(file: &Path) -> bool {
 }
 
 /// Returns the words that may be targets. Empty unless the command starts a task runner.
+///
+/// The words come from [`shell_words`], which splits `NAME=value` into `NAME=` and `value`, and
+/// replaces a shell variable with `*`.
 pub(super) fn targets_of_command(words: &[&str]) -> Vec<String> {
     let is_runner = |word: &&str| RUNNERS.iter().any(|(runners, _)| runners.contains(word));
     let Some(start) = words.iter().position(is_runner) else { return Vec::new() };
@@ -110,8 +116,8 @@ pub(super) fn targets_of_command(words: &[&str]) -> Vec<String> {
         let word = pair[1];
         let is_value = previous.ends_with('=') || OPTIONS_WITH_VALUE.contains(&previous);
         let is_option = word.starts_with('-') || word.ends_with('=');
-        // A `*` stands for a shell variable. After a target, a variable is more often an argument
-        // than another target. The `run` of `npm run` does not count as a target here.
+        // In `just restore $FILE`, the variable is more likely an argument than a second target.
+        // In `npm run $SCRIPT`, it is the target, because `run` is only a subcommand.
         let is_argument = word == "*" && targets.iter().any(|target| target != "run");
         if !is_value && !is_option && !is_argument {
             targets.push(word.to_owned());
@@ -132,21 +138,24 @@ pub(super) fn split_file(file: &Path, text: &str) -> Vec<Recipe> {
         return vec![Recipe { text: text.to_owned(), ..Recipe::default() }];
     }
 
-    // In JSON and YAML, a target may begin at any indentation.
     let is_json_or_yaml = file
         .extension()
         .is_some_and(|extension| extension == "json" || extension == "yml" || extension == "yaml");
-    let has_default = is_json_or_yaml || text.contains(".DEFAULT_GOAL");
+    // Without a target on the command line, `make` and `just` run the first one of the file.
+    let first_target_is_default = !is_json_or_yaml && !text.contains(".DEFAULT_GOAL");
     let lines: Vec<&str> = text
         .lines()
         .filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
         .collect();
-    let mut recipes = parse_recipes(&lines, is_json_or_yaml, has_default);
+    let mut recipes = parse_recipes(&lines, is_json_or_yaml, first_target_is_default);
 
-    // The shared recipe then depends on every variable.
+    // Any command can read an exported variable. So if all are exported, the shared recipe depends
+    // on `=*`, a pattern that matches the recipe `=NAME` of every variable.
     if lines.iter().any(|line| exports_all_variables(line)) {
-        recipes[0].prerequisites.push("=*".to_owned());
+        recipes[SHARED_RECIPE].prerequisites.push("=*".to_owned());
     }
+
+    // A recipe that uses `$(NAME)` depends on the recipe `=NAME`.
     for recipe in &mut recipes {
         for reference in REFERENCE.captures_iter(&recipe.text) {
             recipe.prerequisites.push(format!("={}", &reference[1]));
@@ -155,11 +164,17 @@ pub(super) fn split_file(file: &Path, text: &str) -> Vec<Recipe> {
     recipes
 }
 
-/// Returns the shared recipe, and then one for each variable and target. Unless the file
-/// `has_default` already, its first target becomes the default one.
-fn parse_recipes(lines: &[&str], is_json_or_yaml: bool, mut has_default: bool) -> Vec<Recipe> {
+/// Returns the shared recipe, and then one for each variable and target.
+fn parse_recipes(
+    lines: &[&str],
+    is_json_or_yaml: bool,
+    first_target_is_default: bool,
+) -> Vec<Recipe> {
     let mut recipes = vec![Recipe::default()];
+    let mut next_target_is_default = first_target_is_default;
     for (index, line) in lines.iter().enumerate() {
+        // In a Makefile or justfile, an indented line is part of the body of the line above. In
+        // JSON and YAML, a target may begin at any indentation.
         if !is_json_or_yaml && indent(line) > 0 {
             continue;
         }
@@ -176,15 +191,16 @@ fn parse_recipes(lines: &[&str], is_json_or_yaml: bool, mut has_default: bool) -
             Some((targets, _)) if targets.starts_with('.') => {}
             Some((targets, rest)) if !SHARED_KEYS.contains(&targets) => {
                 let mut recipe = parse_target(targets, rest, &body, is_json_or_yaml);
-                if !has_default {
+                if next_target_is_default {
                     recipe.targets.push(DEFAULT_TARGET.to_owned());
-                    has_default = true;
+                    next_target_is_default = false;
                 }
                 recipes.push(recipe);
             }
+            // A line such as `- backup.sh` is in the body of the key above it already.
             None if is_json_or_yaml => {}
-            // Any other line belongs to the shared recipe.
-            _ => recipes[0].text.extend([*line, "\n", body.as_str()]),
+            // A shared key such as `vars:`, or a line such as `include common.mk`.
+            _ => recipes[SHARED_RECIPE].text.extend([*line, "\n", body.as_str()]),
         }
     }
     recipes
@@ -200,6 +216,7 @@ fn parse_variable(line: &str, body: &str) -> Option<Recipe> {
     let assignment = ASSIGNMENT.captures(line)?;
     let name = &assignment[2];
     let text = format!("{line}\n{body}");
+    // `.DEFAULT_GOAL := restore` acts like a default target that depends on `restore`.
     if name == ".DEFAULT_GOAL" {
         let value = &line[assignment[0].len()..];
         return Some(Recipe {
@@ -219,15 +236,23 @@ fn parse_variable(line: &str, body: &str) -> Option<Recipe> {
 /// Parses a target from the two parts of its header and the indented lines below it.
 fn parse_target(targets: &str, rest: &str, body: &str, is_json_or_yaml: bool) -> Recipe {
     let text = format!("{rest}\n{body}");
-    let mut prerequisites =
-        shell_words::commands(if is_json_or_yaml { &text } else { rest }).concat();
+    // `make` and `just` list prerequisites after the colon. In JSON and YAML, other targets may be
+    // named anywhere in the body, as under `deps:`.
+    let may_name_targets = if is_json_or_yaml { text.as_str() } else { rest };
+    let mut prerequisites = shell_words::commands(may_name_targets).concat();
     if is_json_or_yaml {
+        // Each variable in the body has become a `*`, which would match every target.
         prerequisites.retain(|word| word != "*");
     }
     Recipe { targets: target_names(targets), prerequisites, text }
 }
 
-/// Splits the first line of a target at its colon. Returns `None` for any other line.
+/// Splits the first line of a target into its names and the rest. Returns `None` for any other
+/// line.
+///
+/// A name may contain colons itself. So this looks first for the end of a JSON key, as in
+/// `"db:restore": …`, then for a colon with a space, and then for the last colon, as in
+/// `db:restore:`.
 fn split_header(line: &str) -> Option<(&str, &str)> {
     if ASSIGNMENT.is_match(line) {
         return None;

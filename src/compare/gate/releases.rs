@@ -43,18 +43,20 @@ struct NestedRelease {
 /// An object that the change adds, edits or deletes.
 struct ChangedObject {
     object: Object,
-    /// The object as JSON. Empty if it is only deleted by its tool.
+    /// The object as JSON, to search in. Empty for a claim or namespace that is listed because its
+    /// deployment tool deletes it.
     text: String,
     /// Whether the object is needed by a Redis that has been rendered already.
     is_needed_by_redis: bool,
 }
 
 /// Renders the deployments that the change may touch, in as many rounds as it takes to find the
-/// releases that matter.
+/// releases that matter. Each side keeps the result of its last rendering.
 pub(super) async fn render(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) {
     let [before, after] = &*sides;
     let mut candidates = before.touched_candidates(after, diff);
     candidates.extend(after.touched_candidates(before, diff));
+    // The first overlay of a kustomization may be compared with that kustomization, so render it.
     candidates.extend(first_overlays(sides).into_iter().map(|overlay| overlay.base));
 
     let mut selected = touched_releases(sides, diff);
@@ -62,22 +64,26 @@ pub(super) async fn render(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) {
     selected.insert(String::new());
     loop {
         render_both(sides, &candidates, &selected).await;
-        // Rendering reveals patched and generated declarations.
+        // Rendering may reveal more touched releases, such as one that an overlay patches or that
+        // another release generates.
         let touched = touched_releases(sides, diff);
-        if unrendered(sides, &selected).is_disjoint(&touched) {
+        let has_rendered_all_touched = unrendered(sides, &selected).is_disjoint(&touched);
+        if has_rendered_all_touched {
             break;
         }
         selected.extend(touched);
     }
 
     let neighbours = find_neighbours(sides, diff, &selected);
-    if unrendered(sides, &selected).is_disjoint(&neighbours) {
+    let has_rendered_all_neighbours = unrendered(sides, &selected).is_disjoint(&neighbours);
+    if has_rendered_all_neighbours {
         return;
     }
     let with_neighbours = &selected | &neighbours;
     render_both(sides, &candidates, &with_neighbours).await;
 
-    // Releases that clash are meant for different clusters, so the neighbours are dropped again.
+    // Two releases clash if the Redis of one would replace that of the other. They are then meant
+    // for different clusters and are no real neighbours, so render again without the neighbours.
     if sides.iter().flat_map(ComparedSide::releases).any(|(_, releases)| releases.has_clash()) {
         render_both(sides, &candidates, &selected).await;
     }
@@ -105,8 +111,9 @@ fn unrendered(sides: &[ComparedSide<'_>; 2], selected: &NameSet) -> NameSet {
         .collect()
 }
 
-/// Returns the releases of each rendered deployment, and those that are written in the files. The
-/// latter save one round of rendering for each level of nesting.
+/// Returns the releases that rendering has found, and those that are written in the files. Reading
+/// the files finds a nested release at once, whereas rendering needs one round for each level of
+/// nesting.
 fn list_releases(side: &ComparedSide<'_>) -> BTreeSet<ListedRelease> {
     let mut listed = BTreeSet::new();
     for (name, releases) in side.releases() {
@@ -121,7 +128,8 @@ fn list_releases(side: &ComparedSide<'_>) -> BTreeSet<ListedRelease> {
     listed
 }
 
-/// Returns each release that is written in the files, once for each release that applies it.
+/// Returns each release that is written in the files, once for each release that applies it. `side`
+/// is mutable because its input graph reads the files of a release on first use.
 fn nested_releases(side: &mut ComparedSide<'_>) -> BTreeSet<NestedRelease> {
     let declared_in_files: Vec<ReleaseSummary> = side.graph.releases.iter().cloned().collect();
     let mut nested = BTreeSet::new();
@@ -208,6 +216,9 @@ impl<'r> ReleaseTexts<'r> {
         Self { release, inputs, root, texts_mentioning_redis: with_redis, has_redis }
     }
 
+    /// Whether this release is needed to see the effect of the changed object. If the object is
+    /// part of a Redis, the release must have only clients. For any other object, it must have the
+    /// Redis.
     fn is_neighbour_of(&self, changed: &ChangedObject) -> bool {
         if changed.is_needed_by_redis {
             !self.has_redis && self.may_have_client()
@@ -225,6 +236,8 @@ impl<'r> ReleaseTexts<'r> {
     fn may_be_affected_by(&self, changed: &ChangedObject) -> bool {
         let ChangedObject { object, text, .. } = changed;
         let uses_redis = mentions_redis(text) || text.contains("6379");
+        // The object may be a client. The Services of a chart are usually named after its release,
+        // so a client would mention that name. Those of a folder may have any name.
         if uses_redis && (self.release.is_folder || text.contains(&self.release.name)) {
             return true;
         }
@@ -294,9 +307,11 @@ fn changed_objects(sides: &[ComparedSide<'_>; 2], diff: &Diff) -> Vec<ChangedObj
         needed_keys.extend(keys_needed_by_redis(&new.set));
 
         let mut objects: Vec<&Object> = differing(&old.set.objects, &new.set.objects).collect();
-        // A folder that does not mention Redis is not rendered until a Redis needs it, so the
-        // objects in its files count too.
-        if needed_keys.is_empty() {
+        // A folder that does not mention Redis, such as one with only a NetworkPolicy, is not
+        // rendered until a Redis needs it. So while no Redis is rendered, take the changed objects
+        // straight from the files.
+        let has_rendered_redis = !needed_keys.is_empty();
+        if !has_rendered_redis {
             let rendered = old.set.objects.iter().chain(&new.set.objects);
             let rendered_files: BTreeSet<_> = rendered.map(|object| &object.place.file).collect();
             for object in &diff.objects {
@@ -308,6 +323,7 @@ fn changed_objects(sides: &[ComparedSide<'_>; 2], diff: &Diff) -> Vec<ChangedObj
             }
         }
 
+        // Of the custom resources, only network policies such as those of Cilium count.
         objects.retain(|object| is_built_in(object.api_version()) || object.is_plugin_policy());
         for object in objects {
             changed.push(ChangedObject {

@@ -52,14 +52,18 @@ pub(super) fn treat_as_new(
     sets.retain(|set| !is_part_of_repaired(set, &repaired_sources));
 }
 
-/// Whether the set was a part of a repaired kustomization. The parts count as deployments of their
-/// own only while the kustomization is broken.
+/// Whether the set was a part of a repaired kustomization. While a kustomization is broken, a
+/// folder that it includes counts as a deployment of its own. The repair would seem to remove that
+/// deployment.
 fn is_part_of_repaired(set: &ComparedSet, repaired_sources: &BTreeSet<PathBuf>) -> bool {
-    let is_gone = !set.exists(Side::Change) && set.is_unpaired;
-    is_gone && !set.sources.is_empty() && set.sources.is_subset(repaired_sources)
+    let is_only_in_base = !set.exists(Side::Change) && set.is_unpaired;
+    is_only_in_base && !set.sources.is_empty() && set.sources.is_subset(repaired_sources)
 }
 
-/// Compares the changed feature files as text, because the scenarios of a broken base are unknown.
+/// Makes sure that a change to a broken base drops no guarantee. The scenarios of such a base are
+/// unknown, so this compares the changed feature files as text.
+///
+/// The change stays undecided if it loses a Rule, or if it edits both a feature file and a Redis.
 pub(super) fn check_features(
     versions: &[VersionCheckout; 2],
     changed_files: &[PathBuf],
@@ -74,7 +78,7 @@ pub(super) fn check_features(
         ));
     }
 
-    // The features that the base could read are compared scenario by scenario.
+    // Skip the features that the base could read. The runs compare those scenario by scenario.
     let [base, change] = versions;
     let readable_in_base: BTreeSet<PathBuf> = sets
         .iter()
@@ -83,6 +87,7 @@ pub(super) fn check_features(
         .filter_map(|document| base.in_repository(&document.path))
         .collect();
 
+    // Each old Rule must have a new Rule of its own, which may be in another changed file.
     let mut unmatched_new_rules: Vec<Heading> =
         changed_features.iter().flat_map(|file| Heading::all_in(&change.top.join(file))).collect();
     for file in changed_features.into_iter().filter(|file| !readable_in_base.contains(*file)) {
@@ -143,14 +148,15 @@ impl Heading {
     }
 }
 
-/// Whether the set is unreadable in the base, and the change fixes that by adding one missing file
-/// or by editing one place of one file.
+/// Whether the set is unreadable in the base, and the change fixes that in a single file. It may
+/// add the file, correct a typo in it, or edit a few lines of a kustomization.
 fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) -> bool {
+    // Only the change has a deployment that can run, and the base has exactly one gap.
     let [None, Some(state)] = &set.states else { return false };
     let [gap] = set.gaps[Side::Base].as_slice() else { return false };
 
-    // A release or a remote part that cannot be pulled here may still be deployed, so the base may
-    // not be broken at all.
+    // A chart or a remote folder may fail to download here and still be deployed, so the base may
+    // not be broken at all. A gap names its release, or nothing if the whole set is unreadable.
     let paths: Vec<PathBuf> = state.paths.iter().map(PathBuf::from).collect();
     let listing = &sides[Side::Base].listing_options;
     let is_gap_of_release = !gap.subject.is_empty();
@@ -162,11 +168,14 @@ fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) ->
 
     let edited: Vec<&PathBuf> = set.sources.iter().filter(|file| diff.edits(file)).collect();
     let [file] = edited[..] else { return false };
-    match sides.each_ref().map(|side| fs::read_to_string(side.version.top.join(file))) {
+    let old_and_new_text =
+        sides.each_ref().map(|side| fs::read_to_string(side.version.top.join(file)));
+    match old_and_new_text {
         [Ok(old), Ok(new)] => {
             corrects_a_typo(&old, &new)
                 || (is_kustomization_file(file) && edited_lines(&old, &new) <= MAX_REPAIR_LINES)
         }
+        // The change adds the file that the base was missing.
         [Err(error), Ok(_)] => error.kind() == ErrorKind::NotFound,
         [_, Err(_)] => false,
     }
@@ -188,7 +197,8 @@ fn corrects_a_typo(old: &str, new: &str) -> bool {
     }
 }
 
-/// Splits a text at punctuation and white space. A `#` counts as a letter.
+/// Splits a text at punctuation and white space. A `#` counts as a letter, so that commenting out a
+/// line does not pass for a change of punctuation.
 fn words(text: &str) -> Vec<&str> {
     text.split(|letter: char| !letter.is_alphanumeric() && letter != '#')
         .filter(|word| !word.is_empty())

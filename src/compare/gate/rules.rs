@@ -98,13 +98,15 @@ pub(super) struct RuleVersions {
 }
 
 impl RuleVersions {
-    pub(super) fn new(old: &[Document], new: &[Document], elsewhere: &[Document]) -> Self {
+    /// Takes the feature files of the system in the base and in the change, and those that
+    /// `other_systems` with the same manifests have after the change.
+    pub(super) fn new(old: &[Document], new: &[Document], other_systems: &[Document]) -> Self {
         let (old_drafts, old) =
             RuleScenario::all_in(old).into_iter().partition(RuleScenario::is_draft);
         let (new_drafts, new) =
             RuleScenario::all_in(new).into_iter().partition(RuleScenario::is_draft);
-        let elsewhere = RuleScenario::all_in(elsewhere);
-        Self { old, new, drafts: [old_drafts, new_drafts], in_other_systems: elsewhere }
+        let in_other_systems = RuleScenario::all_in(other_systems);
+        Self { old, new, drafts: [old_drafts, new_drafts], in_other_systems }
     }
 
     /// Finds the same scenario after the change: in its Rule, or else in a Rule that did not have
@@ -117,6 +119,9 @@ impl RuleVersions {
 
     /// Returns the id that the Rule of this scenario has after the change, or `None` if the Rule
     /// has no scenario left.
+    ///
+    /// A Rule is recognised by its id, or else by its title under a new id, or else by the Rule to
+    /// which one of its scenarios has moved.
     fn new_id(&self, old: &RuleScenario) -> Option<&String> {
         if let Some(same_id) = self.new.iter().find(|new| new.id == old.id) {
             return Some(&same_id.id);
@@ -132,7 +137,9 @@ impl RuleVersions {
         Some(&moved.id)
     }
 
-    /// Returns the id under which the report lists a scenario of the base.
+    /// Returns the id under which the report lists a scenario of the base. That is the Rule that
+    /// has the scenario after the change. An edited or removed scenario stays with its own Rule,
+    /// under the new id if there is one.
     fn reported_id<'r>(&'r self, old: &'r RuleScenario) -> &'r String {
         match self.successor(old) {
             Some(new) => &new.id,
@@ -190,20 +197,27 @@ impl RuleVersions {
         self.drafts[Side::Change].len()
     }
 
-    /// Gives each scenario the same name in all three verdicts, so that its results can be paired.
+    /// Gives each scenario the same name in the verdicts of all three runs, so that its results can
+    /// be paired.
     ///
-    /// `replaced` has the results of the base's scenarios on the changed manifests. Afterwards it
-    /// has only the results of the scenarios that the change edits or removes. The results of
-    /// scenarios that moved to another system go to `after`.
-    pub(super) fn align(&self, before: &mut Verdict, after: &mut Verdict, replaced: &mut Verdict) {
-        replaced.scenarios.retain(|result| self.is_of_replaced(result));
+    /// `before` is the verdict of the base, and `after` that of the change. `old_on_changed` comes
+    /// from running the base's scenarios on the changed manifests. Of its results, this keeps only
+    /// those of the scenarios that the change edits or removes. The results of scenarios that moved
+    /// to another system go to `after`.
+    pub(super) fn align(
+        &self,
+        before: &mut Verdict,
+        after: &mut Verdict,
+        old_on_changed: &mut Verdict,
+    ) {
+        old_on_changed.scenarios.retain(|result| self.is_of_replaced(result));
         let mut moved: Vec<ScenarioResult> =
-            replaced.scenarios.extract_if(.., |result| self.is_of_moved(result)).collect();
+            old_on_changed.scenarios.extract_if(.., |result| self.is_of_moved(result)).collect();
 
         for new in &self.new {
             rename_results(&mut after.scenarios, new, &new.id);
         }
-        for results in [&mut before.scenarios, &mut replaced.scenarios, &mut moved] {
+        for results in [&mut before.scenarios, &mut old_on_changed.scenarios, &mut moved] {
             for old in &self.old {
                 rename_results(results, old, self.reported_id(old));
             }
@@ -242,12 +256,14 @@ impl RuleVersions {
     fn difference_of(&self, rule: &RuleScenario) -> Option<RuleDifference> {
         let id = &rule.id;
         let replaced = self.replaced().filter(|old| self.reported_id(old) == id);
+        // A scenario that has moved to another system is not lost.
         let lost_lines = text_of(replaced.filter(|old| !old.is_in(&self.in_other_systems)));
         let gained_lines = text_of(self.added().filter(|new| new.id == *id));
 
         // Several old Rules may have become this one. Prefer the one with the same id.
         let predecessors = self.old.iter().filter(|old| self.new_id(old) == Some(id));
         let Some(old) = predecessors.min_by_key(|old| old.id != *id) else {
+            // No old Rule has become this one. So it is new, or it is gone, or it is a draft.
             if has_id(&self.new, id) {
                 return Some(RuleDifference::without_text(EditKind::Added));
             }
@@ -281,17 +297,21 @@ impl RuleVersions {
     }
 
     /// Classifies a Rule that has no scenario with steps after the change, and yet has lost none.
+    /// Either its scenarios have moved to another Rule or system, or it is a draft.
     fn move_or_draft_edit(&self, rule: &RuleScenario) -> Option<EditKind> {
         // A Rule that only got a new id is reported under that id.
         if self.new_id(rule).is_some_and(|new_id| !has_id(&self.old, new_id)) {
             return None;
         }
 
-        if has_id(&self.old, &rule.id) {
+        let had_scenarios = has_id(&self.old, &rule.id);
+        let was_draft = has_id(&self.drafts[Side::Base], &rule.id);
+        let is_draft = has_id(&self.drafts[Side::Change], &rule.id);
+        if had_scenarios {
             Some(EditKind::Moved)
-        } else if !has_id(&self.drafts[Side::Base], &rule.id) {
+        } else if !was_draft {
             Some(EditKind::DraftAdded)
-        } else if !has_id(&self.drafts[Side::Change], &rule.id) {
+        } else if !is_draft {
             Some(EditKind::DraftRemoved)
         } else {
             None
@@ -307,7 +327,8 @@ fn text_of<'e>(scenarios: impl Iterator<Item = &'e RuleScenario>) -> Vec<String>
     scenarios.flat_map(|rule_scenario| rule_scenario.scenario.expanded_text()).collect()
 }
 
-/// Names the results of a scenario after its fingerprint, and moves them to the guarantee `id`.
+/// Names the results of a scenario after its fingerprint, and moves them to the guarantee `id`. The
+/// name of the feature is cleared, because a scenario that moves to another feature stays the same.
 ///
 /// The results are numbered, because a scenario may have one for each Redis.
 fn rename_results(results: &mut [ScenarioResult], scenario: &RuleScenario, id: &str) {

@@ -78,8 +78,8 @@ pub(super) fn steps_of(system: &System) -> impl Iterator<Item = &GherkinStep> {
         .flat_map(|scenario| &scenario.steps)
 }
 
-/// Returns the ids of the procedures that the steps run. A step without an id runs
-/// [`CERTIFICATE_PROCEDURE`].
+/// Returns the ids of the procedures that the steps run. The step `Redis has a certificate` names
+/// no id, and runs [`CERTIFICATE_PROCEDURE`].
 fn ids_in_steps(system: &System) -> BTreeSet<&str> {
     steps_of(system)
         .filter(|step| Property::RunsRunbook.applies_to(step))
@@ -111,9 +111,10 @@ pub(super) fn scripts_in_steps(system: &System, root: &BaseFolder) -> Vec<String
 pub(super) struct ShellFiles {
     /// The files that the steps call, name or apply.
     pub(super) required: BTreeSet<PathBuf>,
-    /// The scripts that the steps can reach only through a computed name.
+    /// The scripts that no step names, but that a computed name such as `./scripts/$ACTION.sh`
+    /// might lead to.
     pub(super) possible: BTreeSet<PathBuf>,
-    /// For each file of a task runner, the text of the recipes that run.
+    /// For each file of a task runner, such as a `Makefile`, the text of the targets that run.
     pub(super) recipes: BTreeMap<PathBuf, String>,
 }
 
@@ -130,33 +131,39 @@ pub(super) fn shell_files(
         return ShellFiles::default();
     }
 
+    // A command in a step runs in the root folder of the config file. A procedure runs in the root
+    // folder of its runbook.
     let mut working_folders = vec![normalize_path(&version.folder.join(subject.config.root()))];
     working_folders.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
+    // Follow a link only if it leads to a file within the repository.
     let mut repository_files = files_below(&version.top, version.root());
     repository_files.retain(|file| {
         !file.is_symlink() || (file.is_file() && version.trust.is_inside_repository(file))
     });
-    let UsedFiles { mut scripts, data: mut required, applied, unnamed_scripts } =
+    let UsedFiles { mut scripts, data: data_files, applied: applied_folders, unnamed_scripts } =
         used_by(&commands, &working_folders, repository_files);
+    let mut required = data_files;
     required.extend(scripts.keys().cloned());
 
-    // A folder that a step applies brings all the files that it is rendered from.
-    let roots: Vec<PathBuf> = applied
+    // A step such as `kubectl apply -k overlays/prod` also uses every file that the folder is
+    // rendered from.
+    let render_roots: Vec<PathBuf> = applied_folders
         .iter()
         .flat_map(|folder| DeploymentCandidate::from_path(folder, load_options).roots(load_options))
         .collect();
-    if !roots.is_empty() {
-        let inputs = InputGraph::within(&version.top, load_options.clone()).inputs(&roots);
+    if !render_roots.is_empty() {
+        let inputs = InputGraph::within(&version.top, load_options.clone()).inputs(&render_roots);
         required.extend(inputs.files.iter().map(|file| version.folder.join(file)));
     }
 
-    // Git reports the target of a link as changed, and not the link.
+    // If a step names a link and the change edits the file behind it, git reports only that file.
     let link_targets: Vec<PathBuf> =
         required.iter().filter_map(|file| file.canonicalize().ok()).collect();
     required.extend(link_targets);
     required.retain(|file| version.in_repository(file).is_some() && file.is_file());
 
-    // A `package.json` counts as a whole, because its dependencies run too.
+    // Of a task runner's file, only the targets that run matter. A `package.json` is left out here
+    // and so counts as a whole, because an edit of its dependencies also changes what runs.
     scripts.retain(|file, _| has_recipes(file) && !file.ends_with("package.json"));
     ShellFiles { required, possible: unnamed_scripts, recipes: scripts }
 }

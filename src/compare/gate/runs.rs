@@ -54,7 +54,8 @@ pub(super) struct GateRuns<'r> {
 struct PodLoad {
     /// The number of Redis and Sentinel pods.
     pods: usize,
-    /// How many of these pods count as one in the `--jobs` of the run.
+    /// How many of these pods count as one towards the `--jobs` flag of `verify`. That flag limits
+    /// the pods that run at once, and has nothing to do with a [`GateJob`].
     pods_per_job: usize,
 }
 
@@ -89,7 +90,7 @@ struct VerifyCall<'c> {
     load: PodLoad,
 }
 
-/// The results of one version.
+/// The results of one version, from a run or from the cache. They are empty if it needed no run.
 #[derive(Default)]
 struct VersionVerdict {
     results: RunResults,
@@ -143,10 +144,10 @@ impl<'r> GateRuns<'r> {
         configs: &'r [Config; 2],
         request: &'r GateRequest<'r>,
     ) -> Self {
-        // A cluster or a namespace is for one run at a time.
+        // Only local runs go side by side. A cluster or a namespace serves one run at a time.
         let budget = PodBudget::new(if request.selection.is_local { request.jobs } else { 1 });
 
-        // Without trust, the change runs the programs of the base.
+        // Unless the user passes `--trust-change`, the change runs with the programs of the base.
         let programs_of_change = if request.trust_change { Side::Change } else { Side::Base };
         let programs = [Side::Base, programs_of_change]
             .map(|side| digest_of_programs(&configs[side], &versions[side], request.config_file()));
@@ -172,6 +173,7 @@ impl JobRun<'_> {
         let [base, change] = self.runs.versions;
         let (before, after, upgrade) =
             futures::join!(self.run_version(base), self.run_version(change), self.run_upgrade());
+        // Cache first, so that the results of one version survive a failure of another run.
         self.cache_if_new(&before, &after);
         self.cache_if_new(&after, &before);
 
@@ -195,7 +197,8 @@ impl JobRun<'_> {
         Ok(results)
     }
 
-    /// Caches the `verdict` of one version if it comes from a new run.
+    /// Caches the `verdict` of one version if it comes from a new run. The verdict of the `other`
+    /// version is used to rule out a race.
     fn cache_if_new(
         &self,
         verdict: &Result<VersionVerdict, CommandError>,
@@ -208,8 +211,10 @@ impl JobRun<'_> {
         }
     }
 
-    /// Caches the results, unless one of them is bad, may come from a race, and does not occur in
-    /// the `other` version.
+    /// Caches the results, unless a race may have caused one of them.
+    ///
+    /// A failure that the `other` version does not share may be bad luck. In the cache, it would
+    /// excuse a real regression in the next change.
     fn cache_unless_racy(&self, key: &str, results: &RunResults, other: &RunResults) {
         // Timing does not decide the events of a single Redis.
         let mut deployments = self.set.states.iter().flatten();
@@ -240,7 +245,7 @@ impl JobRun<'_> {
         }
 
         let names = names_to_verify(state, version);
-        // A system or its variant has a `form`, whose flags name the files and values already.
+        // For the manifests of a system, `system_flags` name the files and values already.
         let file_arguments = if state.system_flags.is_none() && state.needs_arguments {
             state.arguments()
         } else {
@@ -285,6 +290,7 @@ impl JobRun<'_> {
         if scenarios.is_empty() || before.scenarios.is_empty() {
             return Ok(RunResults::default());
         }
+        // If only the scenarios changed, the base has already run them on the same manifests.
         if !set.content_differs() {
             return Ok(before.clone());
         }
@@ -306,8 +312,9 @@ impl JobRun<'_> {
         let load = self.load_of(old).await;
         let call =
             VerifyCall { version: change, names, options: &options, file_arguments: &[], load };
-        let results = self.verify(call, drop).await?;
+        let results = self.verify(call, |_message| {}).await?;
 
+        // Without these results, an edit that weakens a scenario would pass unchecked.
         let has_replaced =
             |run: &RunResults| run.scenarios.iter().any(|result| rules.is_of_replaced(result));
         if has_replaced(before) && !has_replaced(&results) {
@@ -323,12 +330,13 @@ impl JobRun<'_> {
     /// Applies the changed manifests over the running base, or takes the results from the cache.
     async fn run_upgrade(&self) -> Result<RunResults, CommandError> {
         let [Some(old), Some(new)] = &self.set.states else { return Ok(RunResults::default()) };
-        if self.set.rules.is_some() || !self.is_upgrade_selected() {
+        let is_set_of_guarantees = self.set.rules.is_some();
+        if is_set_of_guarantees || !self.is_upgrade_selected() {
             return Ok(RunResults::default());
         }
 
-        // If the objects stay the same, the other events test the changed clients. Without other
-        // events, the upgrade must do that.
+        // An upgrade between equal objects shows nothing that the other events do not. But if the
+        // job has no other events, the upgrade is the only test of the changed clients.
         let running_hashes = [old, new].map(|state| state.running.hashes());
         let objects_differ = old.objects_digest != new.objects_digest
             || running_hashes[Side::Base] != running_hashes[Side::Change];
@@ -341,7 +349,8 @@ impl JobRun<'_> {
         let version = &self.runs.versions[Side::Change];
         let mut options = self.options(version, &self.selection(version).for_path_events());
         options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
-        // The file of `--from` already holds the base's version of the objects of `--with`.
+        // The old manifests already include the base's version of the extra files (`--with`), so
+        // `verify` must not add the changed version to them.
         options.comparison.is_old_supplied = true;
 
         let images = [old, new].map(|state| self.runs.docker_images.ids_for(state));
@@ -375,7 +384,7 @@ impl JobRun<'_> {
         file_arguments.extend(["--from".to_owned(), old_path.clone()]);
         let call =
             VerifyCall { version, names: &paths, options, file_arguments: &file_arguments, load };
-        let report = self.verify(call, drop).await?;
+        let report = self.verify(call, |_message| {}).await?;
 
         let mut report = serde_json::json!(report);
         hide_temporary_file(&mut report, &old_path);
@@ -411,23 +420,27 @@ impl JobRun<'_> {
 
         let mut cases = state.cases();
         cases.retain(|case| self.job.runs_case(case));
-        let pods = order(&cases).await.into_iter().map(|(_, weight)| weight.max(1)).sum();
+        // `order` also tells how many pods each scenario counts for. The order is not used here.
+        let pods = order(&cases).await.into_iter().map(|(_index, pods)| pods.max(1)).sum();
         PodLoad { pods, pods_per_job: 1 }
     }
 
     /// Returns the selection with which `verify` reads one version of the set.
     fn selection(&self, version: &VersionCheckout) -> Selection {
-        // Fingerprints select the scenarios of a system, because the id of a Rule may differ
-        // between the versions.
+        // `--guarantee` is left out if the job says exactly what to run. A job names scenarios by
+        // their fingerprints, because the id of a Rule may differ between the versions.
         let guarantees = if self.is_repeat || self.job.scenarios.is_some() {
             Vec::new()
         } else {
             self.runs.request.selection.guarantees.clone()
         };
 
-        let form =
+        let system_flags =
             self.set.states[version.side].as_ref().and_then(|state| state.system_flags.clone());
-        Selection { guarantees, ..form.unwrap_or_else(|| version.selection(self.runs.request)) }
+        Selection {
+            guarantees,
+            ..system_flags.unwrap_or_else(|| version.selection(self.runs.request))
+        }
     }
 
     /// Returns the options with an `--event` for each event of the job but the upgrade, which needs
@@ -444,6 +457,7 @@ impl JobRun<'_> {
 
     fn options(&self, version: &VersionCheckout, selection: &Selection) -> VerifyOptions {
         let uses = JudgedUses::for_set(self.set, self.runs.configs);
+        // `--jobs` is added later, when the run has its share of the pod budget.
         let without_jobs = Selection { jobs: None, ..selection.clone() };
         let mut flags = without_jobs.verify_arguments(self.runs.request.config.as_deref());
         if !uses.are_all_caches {
@@ -505,7 +519,8 @@ impl JobRun<'_> {
         let ended = child.run_until(self.stop, on_message).await?;
 
         let mut results = match ended.results {
-            Some((results, _)) if !results.interrupted => results,
+            Some((results, _exit_reason)) if !results.interrupted => results,
+            // `verify` ended without results although nothing interrupted it, so it has failed.
             None if !self.stop.is_cancelled() && ended.exit != Some(Exit::Interrupted) => {
                 self.stop.cancel();
                 let when = if version.side == Side::Base { "before" } else { "after" };
@@ -578,8 +593,9 @@ fn write_running_objects(
 
 async fn load_of_events(state: &DeploymentState, event_count: usize) -> PodLoad {
     let pods = state.rendered.subject.weight().await;
-    // `verify` counts the pods of an event as fewer than they are, but their Sentinels and probes
-    // use the processors even while the event waits.
+    // Under `--jobs`, `verify` counts up to `EVENT_PODS_PER_JOB` pods of an event as one, because
+    // they mostly wait. The budget counts each pod, because Sentinels and probes use the processors
+    // even then. `pods_per_job` converts between the two counts.
     let pods_per_job = if state.is_single_pod(None) { 1 } else { pods.min(EVENT_PODS_PER_JOB) };
     PodLoad { pods: pods * event_count, pods_per_job }
 }
@@ -595,7 +611,8 @@ fn drop_unchanged_redis(set_results: &mut SetResults, set: &ComparedSet) {
     }
 }
 
-/// Whether the result is that of an event on a release or resource that cannot run.
+/// Whether the result is that of an event on a release or resource that cannot run. Such a result
+/// has the name of the release in place of a Redis workload, and no container.
 fn is_of_untested(result: &ScenarioResult, version: &VersionCheckout) -> bool {
     let Some(survival) = &result.survival else { return false };
     survival.container.is_empty() && version.untested.contains(&survival.redis)
@@ -639,7 +656,7 @@ fn without_line_numbers(text: &str) -> &str {
 /// Whether a result belongs to this deployment. A folder may hold other deployments too, or have
 /// the name of a system.
 fn belongs_to(result: &ScenarioResult, state: &DeploymentState) -> bool {
-    // A form is a system or its variant, for which `verify` gets only that system's manifests.
+    // With `system_flags`, `verify` gets only the manifests of one system.
     if state.system_flags.is_some() {
         return true;
     }

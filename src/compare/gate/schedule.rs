@@ -47,7 +47,8 @@ pub(super) async fn run_sets(
             continue;
         }
 
-        // Judge a copy, because with `--fail-fast` more rounds follow if no regression remains.
+        // With `--fail-fast`, the results are judged after every round. If they show no regression,
+        // or only races, more rounds follow. So judge a copy, and keep it only if it is final.
         let mut judged = changes.clone();
         let results = schedule.add_results(&mut judged);
         if outcome.is_ok() {
@@ -66,9 +67,10 @@ struct Schedule<'s> {
     runs: &'s GateRuns<'s>,
     judge: &'s ChangeJudge<'s>,
     sets: Vec<SetProgress<'s>>,
-    /// Whether the first round has started.
+    /// Whether the first round, which only checks files, has been handed out. Later rounds run jobs
+    /// of every kind.
     has_checked_files: bool,
-    /// The regressions that were printed, each as the index of its set and its name.
+    /// The regressions that were printed, each as the index of its set, a space, and its name.
     announced: BTreeSet<String>,
 }
 
@@ -105,12 +107,15 @@ impl SetProgress<'_> {
         self.open_jobs.is_empty()
     }
 
-    /// Merges the results that can be judged so far.
+    /// Merges the results that can be judged so far: those of the finished jobs, and the
+    /// regressions that the open jobs have already sent.
     fn results(&self) -> SetResults {
         let mut set_results = SetResults::default();
-        // Wait for the job of the ordinary events. An error in a capacity event, such as a full
-        // memory, is new only if the other events of the base do not have it.
-        if self.open_jobs.iter().all(|job| job.kind != JobKind::Events) {
+        // The capacity events, such as a full memory, may finish before the ordinary events. An
+        // error in them is new only if the ordinary events of the base do not have it too. So no
+        // finished job is judged until the ordinary events have finished.
+        let waits_for_events = self.open_jobs.iter().any(|job| job.kind == JobKind::Events);
+        if !waits_for_events {
             for finished in self.finished_jobs.values() {
                 set_results.extend(finished);
             }
@@ -148,6 +153,8 @@ impl SetProgress<'_> {
         }
     }
 
+    /// Returns the ids of the guarantees that still have a scenario to run. A scenario that has
+    /// already shown a regression counts as run, even if its job is open.
     fn open_guarantees(&self) -> Vec<String> {
         let mut cases = self.set.cases();
         cases.retain(|case| self.open_jobs.iter().any(|job| job.runs_case(case)));
@@ -168,6 +175,7 @@ impl SetProgress<'_> {
         let mut events = Vec::new();
         for job in self.open_jobs.iter().filter(|job| job.scenarios.is_none()) {
             events.extend(job.events.iter().map(ToString::to_string));
+            // An empty list selects the default events.
             if job.events.is_empty() {
                 events.push(EventChoice::Default.to_string());
             }
@@ -210,7 +218,7 @@ impl<'s> Schedule<'s> {
         let (sender, mut early_results) = unbounded_channel();
         let mut running = FuturesUnordered::new();
         for (set_index, job) in &jobs {
-            // An interrupted job starts from its beginning.
+            // A job that an earlier round interrupted starts again, so forget what it has sent.
             self.sets[*set_index].early.remove(&job.kind);
             let set = self.sets[*set_index].set;
             running.push(run_job(self.runs, *set_index, set, job, &stop, &sender));
@@ -226,6 +234,7 @@ impl<'s> Schedule<'s> {
             match has_new_regression {
                 Ok(true) if self.runs.request.fail_fast => stop.cancel(),
                 Ok(_) => {}
+                // The round is being stopped, so the remaining jobs are expected to end this way.
                 Err(problem) if problem.is_interrupt() && stop.is_cancelled() => {}
                 Err(problem) => {
                     failure.get_or_insert(problem);
@@ -241,18 +250,24 @@ impl<'s> Schedule<'s> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Records the result of one scenario. Returns whether it shows a new regression.
+    /// Records the result of one scenario, and prints any new regression. Returns whether there is
+    /// one.
     fn add_early_result(&mut self, early: &EarlyResult) -> bool {
-        self.sets[early.set_index].add_early(early) && self.announce_regressions(early.set_index)
+        let is_regression = self.sets[early.set_index].add_early(early);
+        if !is_regression {
+            return false;
+        }
+        self.announce_regressions(early.set_index)
     }
 
-    /// Records the results of a job. Returns whether they show a new regression.
+    /// Records the results of a job, and prints any new regression. Returns whether there is one.
     fn add_ended_job(&mut self, ended: EndedJob) -> Result<bool, CommandError> {
         self.sets[ended.set_index].finish(ended.kind, ended.set_results?);
         Ok(self.announce_regressions(ended.set_index))
     }
 
-    /// Returns the jobs of the next round, each with the index of its set.
+    /// Returns the jobs of the next round, each with the index of its set. The first call returns
+    /// only the file checks. Followers get no jobs, because they wait for their leader.
     fn next_jobs(&mut self) -> Vec<(usize, GateJob)> {
         let mut jobs = Vec::new();
         for (set_index, progress) in self.sets.iter().enumerate() {
@@ -310,6 +325,7 @@ impl<'s> Schedule<'s> {
                 || self.judge.judge_alone(leader.set, &set_results).is_uneventful()
             {
                 let copy = sharing::copy_results(&set_results, leader.set, follower.set);
+                // The copy holds the results of all the leader's jobs, so one entry is enough.
                 self.sets[index].finished_jobs.insert(JobKind::Events, copy);
                 self.sets[index].open_jobs.clear();
             } else {
@@ -334,6 +350,7 @@ impl<'s> Schedule<'s> {
             }
             results.push((progress.set, set_results));
         }
+        // Mark the regressions and findings that the config file accepts.
         self.judge.accept(changes);
         results
     }

@@ -33,13 +33,16 @@ pub(super) struct ComparedSet {
     pub(super) gaps: [Vec<CoverageGap>; 2],
     /// Whether only one version has a deployment of this name.
     pub(super) is_unpaired: bool,
-    /// Whether the set is a kustomization, or has releases of a tool such as Flux. It can then stop
-    /// applying files that stay where they are.
+    /// Whether the set is a kustomization, or has releases of a tool such as Flux. A change can
+    /// then drop a folder from it without moving that folder, for example by removing a line under
+    /// `resources`.
     pub(super) applies_other_files: bool,
-    /// Whether it is a built-in system that cannot run in the base, and the change edits the
-    /// manifests that it had there.
+    /// Whether the change declares a built-in system (one whose features come with this program)
+    /// for the first time, and also edits its manifests. The base cannot run such a system, so a
+    /// failure may be the fault of those edits.
     pub(super) edits_undeclared_built_in: bool,
-    /// The things that the change takes away, even if the objects are equal.
+    /// The things that the change takes away, such as a volume or a route, as the files alone show
+    /// them. There may be losses even if the rendered objects are equal.
     pub(super) losses: Vec<PredictedLoss>,
     /// `Some` only for the set of a system's guarantees. The system's events are other sets.
     pub(super) rules: Option<RuleVersions>,
@@ -62,8 +65,9 @@ impl ComparedSet {
         self.states.iter().any(Option::is_some)
     }
 
-    /// Returns the Redis workloads that the change does not affect. The list is also empty if the
-    /// change affects no Redis at all.
+    /// Returns the Redis workloads whose events can be skipped, because the change affects only
+    /// other Redis workloads of the set. If it affects none of them, the list is empty, so that a
+    /// set that runs for another reason still has events.
     pub(super) fn unchanged_redis(&self) -> Vec<String> {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
         let old = old.digests_by_redis();
@@ -104,15 +108,16 @@ impl ComparedSet {
         self.states.iter().flatten().any(|state| state.has_guarantees)
     }
 
-    /// Whether the set is made from this file or its steps need it. A run with another version of
-    /// such a file would not test the change.
+    /// Whether the set is made from this file, or the shell steps of its scenarios need it. A run
+    /// with another version of such a file would not test the change.
     pub(super) fn requires(&self, file: &Path) -> bool {
         overlaps_path(&self.sources, file)
             || self.states.iter().flatten().any(|state| overlaps_path(&state.required_files, file))
     }
 
-    /// Whether only shell steps need this file, and the part that they use is equal in both
-    /// versions.
+    /// Whether an edit of this file cannot affect the set: no manifest is made from it, and the
+    /// part that the shell steps use is equal in both versions. An example is a `Makefile` in which
+    /// only an unused target changes.
     pub(super) fn is_same_for_steps(&self, file: &Path) -> bool {
         let [before, after] = self.states.each_ref().map(|state| state.as_ref()?.files.get(file));
         before == after && !overlaps_path(&self.sources, file)
@@ -133,8 +138,8 @@ impl ComparedSet {
         self.needs_run() || !self.losses.is_empty()
     }
 
-    /// Returns the workloads that are evidently caches in both versions, and whose claims or
-    /// snapshots the change alters.
+    /// Returns the workloads that are caches in both versions, as their settings and their clients
+    /// show, and whose volume claims or snapshots the change alters.
     pub(super) fn caches_with_changed_storage(&self) -> Vec<ObjectKey> {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
 
@@ -150,7 +155,8 @@ impl ComparedSet {
         caches
     }
 
-    /// Returns the images that the change brings into a set that existed before.
+    /// Returns the images that only the change has. Returns none if the base has no images, because
+    /// the whole set is then new.
     pub(super) fn new_images(&self) -> impl Iterator<Item = &str> {
         let old = self.images(Side::Base);
         self.images(Side::Change)

@@ -59,13 +59,15 @@ pub(super) async fn build_sets(
     check_given_names(request, &sides)?;
     systems::check_documents(&sides, changes)?;
 
+    // Render both sides, and build one set for each system and deployment.
     let system_names = systems::select_systems(&mut sides);
     releases::render(&mut sides, &diff).await;
     systems::check_guarantees(&sides, &system_names)?;
     let system_sets = sets_of_systems(&mut sides, &system_names, &diff, changes).await?;
     let mut sets = sets_of_deployments(&mut sides, &system_names).await?;
 
-    // Track which files were read, so that edits of other files can be reported below.
+    // Add the sets for other values of the charts. Track which files all the sets have read, so
+    // that edits of other files can be reported below.
     let mut files_read = unread::files_in_use(&mut sides, &sets);
     files_read.extend(forms::sole_values_files(&sides[Side::Change], &system_names));
     charts::add_variants(&mut sides, &diff, &mut sets, &system_sets, &mut files_read).await?;
@@ -81,6 +83,7 @@ pub(super) async fn build_sets(
     repaired::treat_as_new(&mut sets, &sides, &diff, changes);
     provides::compare(&mut sets, &mut sides, &diff);
 
+    // Report the edits that no run can test, before the sets that cannot run are dropped.
     report_untested_edits(&sets, &sides, &diff, changes);
     unread::report(&sides, &diff, &files_read, changes);
     add_rendering_remarks(&sides[Side::Change], changes);
@@ -112,6 +115,7 @@ fn check_given_names(
         let is_in_base = base.version.folder.join(name).exists()
             || base.config.systems.sources.contains_key(name);
         if !is_in_base {
+            // Resolve the name in the change as `verify` would. Only the error is of interest.
             change.version.selection(request).only(name).names(&change.config)?;
         }
     }
@@ -127,10 +131,11 @@ async fn sets_of_systems(
 ) -> Result<Vec<ComparedSet>, CommandError> {
     let mut sets = Vec::new();
     for names in system_names {
-        let guarantees = systems::set_of_guarantees(sides, names, diff, changes).await?;
-        let forms = Box::pin(forms::sets_for_system(sides, names, &guarantees.sources)).await?;
-        sets.push(guarantees);
-        sets.extend(forms.into_iter().filter(ComparedSet::has_runnable_redis));
+        let guarantee_set = systems::set_of_guarantees(sides, names, diff, changes).await?;
+        let event_sets =
+            Box::pin(forms::sets_for_system(sides, names, &guarantee_set.sources)).await?;
+        sets.push(guarantee_set);
+        sets.extend(event_sets.into_iter().filter(ComparedSet::has_runnable_redis));
     }
     Ok(sets)
 }
@@ -166,7 +171,9 @@ async fn set_of_deployment(
     set.is_unpaired = sides.iter().any(|side| !side.rendered.contains_key(name));
 
     for side in sides {
-        // Load the path directly, to find out whether it is broken.
+        // One version has a Redis here, but the search for deployments has found none in this one.
+        // A syntax error may hide it, which would look like a removed Redis. Load the path directly
+        // to get that error.
         if set.has_runnable_redis() && is_missed_by_inventory(side, name) {
             let loaded = side.load(&side.version.selection(side.request), name, None).await;
             if let Err(problem) = loaded {
@@ -178,7 +185,8 @@ async fn set_of_deployment(
     Ok(set)
 }
 
-/// Adds the files of one version to the set and, if they could be rendered, the deployment.
+/// Adds the files of one version to the set and, if they could be rendered, the deployment and its
+/// gaps. The gaps are also noted in `side`, so that the runs drop their results for those parts.
 async fn add_rendered_version(set: &mut ComparedSet, side: &mut ComparedSide<'_>, name: &str) {
     if let Some(inputs) = side.inputs.get(name) {
         set.sources.extend(inputs.files.iter().cloned());
@@ -209,10 +217,13 @@ fn add_unreadable_version(
     name: &str,
 ) -> Result<(), CommandError> {
     let Some(Err(problem)) = side.rendered.get(name) else { return Ok(()) };
-    if set.states[Side::Base].is_some() {
+    let base_can_run = set.states[Side::Base].is_some();
+    if base_can_run {
         return Err(side.version.without_temporary_paths(problem));
     }
 
+    // There are signs of a Redis if the other version has one, if the user has named the set, or if
+    // its files suggest one. Without signs, a Redis may still be in a part that was not downloaded.
     let candidate = side.survey.candidates.get(name);
     let shows_redis = set.has_runnable_redis()
         || side.request.names_set(&set.name)
@@ -231,8 +242,8 @@ fn add_unreadable_version(
     Ok(())
 }
 
-/// Whether the path exists, but the search for deployments has found no candidate there. Its files
-/// may be too broken to show a Redis.
+/// Whether the path exists, but the search for deployments has found no candidate (a folder or file
+/// that may be a deployment) there. Its files may be too broken to show a Redis.
 fn is_missed_by_inventory(side: &ComparedSide<'_>, name: &str) -> bool {
     let path = normalize_path(Path::new(name));
     Path::new(name).under(side.version.root()).exists()
@@ -268,18 +279,21 @@ fn report_names_without_redis<'s>(
     }
 }
 
-/// Whether the set appears or disappears although none of its files changes. Then the files are
-/// only grouped in another way, or another deployment has taken them over or left them behind.
+/// Whether the set appears or disappears although none of its files changes. For example, a folder
+/// stops being a deployment of its own when a new kustomization includes it. Its Redis is neither
+/// added nor removed by that.
 fn is_only_regrouped(set: &ComparedSet, diff: &Diff) -> bool {
-    let is_in_one_version = set.exists(Side::Base) != set.exists(Side::Change) && set.is_unpaired;
-    is_in_one_version && !set.sources.iter().any(|file| diff.changes(file))
+    let appears_or_disappears =
+        set.exists(Side::Base) != set.exists(Side::Change) && set.is_unpaired;
+    appears_or_disappears && !set.sources.iter().any(|file| diff.changes(file))
 }
 
 /// Adds the sets of the systems. If a deployment has the same content as a system, the events run
 /// only once, under the name of the deployment.
 fn add_systems(sets: &mut Vec<ComparedSet>, system_sets: Vec<ComparedSet>) {
     for set in system_sets {
-        if set.rules.is_some()
+        let is_set_of_guarantees = set.rules.is_some();
+        if is_set_of_guarantees
             || sets.iter().all(|known| known.content_digests() != set.content_digests())
         {
             sets.push(set);
@@ -297,7 +311,9 @@ fn report_untested_edits(
     for set in sets {
         gaps::compare(&set.name, &set.gaps, sides, changes);
         unread::report_builds(set, sides, diff, changes);
-        if set.rules.is_some() {
+        // The checks below are made on the sets for a system's events.
+        let is_set_of_guarantees = set.rules.is_some();
+        if is_set_of_guarantees {
             continue;
         }
 
@@ -329,7 +345,9 @@ fn object_outside_set(
     let file = &*object.place.file;
     let belongs_to_another_redis =
         sets.iter().any(|other| other.sources.contains(file) && other.has_runnable_redis());
-    if belongs_to_another_redis || is_example(Path::new(""), file) {
+    // The path of the file is relative to the top of the repository already.
+    let repository_top = Path::new("");
+    if belongs_to_another_redis || is_example(repository_top, file) {
         return None;
     }
     Some(format!(
@@ -340,7 +358,8 @@ fn object_outside_set(
 }
 
 /// Returns a message for each edited definition of a needed object that another definition
-/// replaces.
+/// replaces. If `dev/` and `prod/` both define the same ConfigMap and are read as one set, a run
+/// uses only one of them, and would miss an edit of the other.
 fn replaced_definitions(
     object: &Object,
     state: &DeploymentState,

@@ -2,9 +2,11 @@
 //! that an event can depend on.
 //!
 //! An event is a disruption that a run causes, such as a deleted pod. A set is one deployment in
-//! both versions: before the change (the base) and after it. A typical case is a group of overlays
-//! that differ only in their namespace. The set that runs is the leader. The others are its
-//! followers, and get a copy of its results.
+//! both versions: before the change (the base) and after it. There are two ways to share a run:
+//!
+//! * An overlay that changes nothing for Redis is a copy, and is dropped from the sets.
+//! * Among sets that differ only in details such as their namespace, one runs: the leader. The
+//!   others are its followers, and get its results under their own names.
 
 use super::{
     digest::digest,
@@ -44,6 +46,7 @@ pub(super) fn without_copies(
         is_copy.push(original.is_some());
     }
 
+    // `retain` visits the sets in order, so each one meets its own flag.
     let mut is_copy = is_copy.into_iter();
     sets.retain(|_| is_copy.next() == Some(false));
     sets
@@ -75,7 +78,8 @@ pub(super) fn leaders(sets: &[&ComparedSet], configs: &[Config; 2]) -> Vec<Optio
     leaders
 }
 
-/// Whether a finding for one set would name the objects and lines of the other too.
+/// Whether a finding for one set would name the objects and lines of the other too. The cache
+/// digest tells that, because it covers the content with its line numbers.
 pub(super) fn have_same_lines(first: &ComparedSet, second: &ComparedSet) -> bool {
     let mut pairs = first.states.iter().flatten().zip(second.states.iter().flatten());
     pairs.all(|(first, second)| first.cache_digest == second.cache_digest)
@@ -128,14 +132,16 @@ fn sharing_key(set: &ComparedSet, configs: &[Config; 2]) -> Option<String> {
         return None;
     }
 
-    // A login under `clients` in the config file may apply to only one namespace.
+    // Sets in different namespaces get the same key if the name of the namespace does not matter.
+    // It may matter if the config file has logins under `clients`, which can apply to only one.
     let has_logins = configs.iter().any(|config| !config.clients.is_empty());
-    let namespace = if has_logins { None } else { unmentioned_namespace([old, new]) };
+    let ignored_namespace = if has_logins { None } else { unmentioned_namespace([old, new]) };
     let version_keys = [
-        key_of_version(old, new, namespace, configs),
-        key_of_version(new, old, namespace, configs),
+        key_of_version(old, new, ignored_namespace, configs),
+        key_of_version(new, old, ignored_namespace, configs),
     ];
-    Some(digest((version_keys, JudgedUses::for_set(set, configs).caches.len())))
+    let cache_count = JudgedUses::for_set(set, configs).caches.len();
+    Some(digest((version_keys, cache_count)))
 }
 
 fn depends_on_more_than_objects(state: &DeploymentState) -> bool {
@@ -145,16 +151,18 @@ fn depends_on_more_than_objects(state: &DeploymentState) -> bool {
         || state.needed_objects.objects.iter().any(Object::is_of_compose)
 }
 
-/// Returns the part of the sharing key for one version. `other` is the other version.
+/// Returns the part of the sharing key for one version. `other` is the other version. The name of
+/// the `ignored_namespace`, if there is one, does not enter the key.
 fn key_of_version(
     state: &DeploymentState,
     other: &DeploymentState,
-    namespace: Option<&str>,
+    ignored_namespace: Option<&str>,
     configs: &[Config; 2],
 ) -> String {
     let other_hashes: BTreeSet<String> = other.running.objects.iter().map(Object::hash).collect();
-    let running = normalised_set(&state.running, state, &other_hashes, namespace);
-    let all_objects = normalised_set(&state.rendered.set, state, &other_hashes, namespace);
+    // The running objects are those that Redis needs, and its clients.
+    let running = normalised_set(&state.running, state, &other_hashes, ignored_namespace);
+    let all_objects = normalised_set(&state.rendered.set, state, &other_hashes, ignored_namespace);
 
     let running_hashes = running.hashes();
     let upgraded_hashes = state.upgraded.as_ref().map(ManifestSet::hashes);
@@ -163,8 +171,8 @@ fn key_of_version(
     let connection_has_fault: Vec<bool> =
         connections.iter().map(|connection| connection.fault.is_some()).collect();
 
-    // Findings point into the file of a workload, and are less severe if the workload is meant for
-    // development. So both facts are part of the key.
+    // Three facts about each Redis shape its findings: the file that they point into, whether it is
+    // meant for development, and the use that the config file states for it.
     let mut servers = Vec::new();
     for redis in Roles::of(&state.needed_objects).redis {
         let key = &redis.server.id.workload;
@@ -182,12 +190,14 @@ fn normalised_set(
     set: &ManifestSet,
     state: &DeploymentState,
     other_hashes: &BTreeSet<String>,
-    namespace: Option<&str>,
+    ignored_namespace: Option<&str>,
 ) -> ManifestSet {
     let mut objects = Vec::new();
     for object in &set.objects {
-        let mut json = without_namespace(object, namespace);
-        // An unchanged client neither runs nor restarts, so its size and its tags decide nothing.
+        let mut json = without_namespace(object, ignored_namespace);
+        // A client that is equal in both versions neither runs nor restarts in an event. So two
+        // overlays can share a run although one has 2 replicas of it and the other 5, or another
+        // image tag. Only a client that is scaled to zero stays distinct.
         let is_idle_client = state.applications.only_uses_redis(&object.key())
             && other_hashes.contains(&object.hash());
         if is_idle_client
@@ -202,7 +212,8 @@ fn normalised_set(
     ManifestSet { objects, remarks: Vec::new() }
 }
 
-/// Returns the JSON of an object with [`ANY_NAMESPACE`] in place of this namespace.
+/// Returns the JSON of an object with [`ANY_NAMESPACE`] in place of this namespace. With `None`,
+/// the JSON is unchanged.
 fn without_namespace(object: &Object, namespace: Option<&str>) -> Value {
     let mut json = object.json.clone();
     let field = if object.kind() == "Namespace" { "/metadata/name" } else { "/metadata/namespace" };
@@ -212,8 +223,8 @@ fn without_namespace(object: &Object, namespace: Option<&str>) -> Value {
     json
 }
 
-/// Returns the only namespace of both versions, if no address, selector or script can depend on its
-/// name.
+/// Returns the only namespace of both versions, if the objects are in it but never mention it
+/// otherwise. An address such as `redis.shop.svc`, a selector or a script could depend on its name.
 fn unmentioned_namespace(states: [&DeploymentState; 2]) -> Option<&str> {
     let objects: Vec<&Object> =
         states.into_iter().flat_map(|state| &state.running.objects).collect();

@@ -3,8 +3,13 @@
 //! `gate` compares two versions of a repository, called sides: the base, which is the version
 //! before the change, and the change. A survey searches a version for candidates, which are folders
 //! or files that look like a deployment. Only the candidates that the change may touch are
-//! rendered. A system is a set of manifests with its own scenarios, declared under `systems:` in
-//! the config file. A release is a declaration of what a tool such as Flux or Argo CD installs.
+//! rendered.
+//!
+//! A system is a set of manifests with its own scenarios, declared under `systems:` in the config
+//! file. A release is a declaration of what a tool such as Flux or Argo CD installs.
+//!
+//! The change is not trusted: it may use only those scripts, URLs and outside paths that the base
+//! uses too. Rendering the base records them in a [`Trust`], so the base is rendered first.
 
 use super::{
     diff::Diff,
@@ -45,14 +50,14 @@ pub(super) struct ComparedSide<'a> {
     pub(super) version: &'a mut VersionCheckout,
     pub(super) request: &'a GateRequest<'a>,
     pub(super) config: Config,
-    /// The options for listing files, which may reach whatever the user allows. Rendering is
-    /// restricted by [`VersionCheckout::trust`] instead.
+    /// The options for finding candidates and their files. They allow every path that the user
+    /// allows. Rendering uses the narrower [`VersionCheckout::trust`] instead.
     pub(super) listing_options: LoadOptions,
     pub(super) survey: Survey,
     /// Finds the files that a deployment or release is made from.
     pub(super) graph: InputGraph,
-    /// The names that are always rendered: the systems, and the user's paths and charts in which
-    /// the survey finds nothing.
+    /// The names that are rendered whether or not the change touches them: the systems, and those
+    /// paths and charts of the command line in which the survey finds no candidate.
     always_rendered: BTreeSet<String>,
     /// The input files of each candidate and of each name that is always rendered, relative to the
     /// top of the repository.
@@ -64,6 +69,7 @@ pub(super) struct ComparedSide<'a> {
 /// A deployment or system, and all its objects.
 #[derive(Clone, Debug)]
 pub(super) struct RenderedDeployment {
+    /// The deployment or system as `verify` runs it, with its settings and scenarios.
     pub(super) subject: Arc<Subject>,
     pub(super) set: Arc<ManifestSet>,
 }
@@ -77,7 +83,7 @@ impl<'a> ComparedSide<'a> {
         let config = request.config(version.root())?;
         let selection = version.selection(request);
         let given_names = request.selection.names_given();
-        let listing = LoadOptions {
+        let listing_options = LoadOptions {
             trust: request.selection.trust.rooted_at(&version.folder),
             ..selection.load_options(&config)
         };
@@ -87,63 +93,69 @@ impl<'a> ComparedSide<'a> {
             .filter(|name| !is_system(name, &config))
             .map(PathBuf::from)
             .collect();
+        // If the user names only systems, `paths` is empty too, but nothing is surveyed.
         let is_whole_repository = given_names.is_empty();
-        let survey = take_survey(version, &paths, is_whole_repository, &listing)
+        let survey = take_survey(version, &paths, is_whole_repository, &listing_options)
             .map_err(anyhow::Error::from)?;
-        let extra_names = names_outside_survey(given_names, &selection, &config, &survey, &listing);
-        let roots: Vec<_> = survey
+        let names_outside =
+            names_outside_survey(given_names, &selection, &config, &survey, &listing_options);
+        let start_paths_by_name: Vec<_> = survey
             .candidates
             .iter()
-            .map(|(name, candidate)| (name.clone(), candidate.roots(&listing)))
+            .map(|(name, candidate)| (name.clone(), candidate.roots(&listing_options)))
             .collect();
 
-        let graph = InputGraph::within(&version.top, listing.clone());
+        let graph = InputGraph::within(&version.top, listing_options.clone());
         let mut side = Self {
             version,
             request,
             config,
-            listing_options: listing,
+            listing_options,
             survey,
             graph,
             always_rendered: BTreeSet::new(),
             inputs: BTreeMap::new(),
             rendered: BTreeMap::new(),
         };
-        for (name, roots) in roots {
-            side.add_inputs(&name, &roots);
+        for (name, start_paths) in start_paths_by_name {
+            side.add_inputs(&name, &start_paths);
         }
-        for name in extra_names {
+        for name in names_outside {
             side.select(&name);
         }
         Ok(side)
     }
 
-    /// Adds a system, or a path that is not a candidate, to the names that are rendered.
+    /// Adds a system, or a path that is not a candidate, to the names that are always rendered, and
+    /// records the input files of it and of its variants.
     pub(super) fn select(&mut self, name: &str) {
         if !self.always_rendered.insert(name.to_owned()) {
             return;
         }
 
-        let mut roots = Vec::new();
+        let mut start_paths = Vec::new();
         for variant in self.version.selection(self.request).with_variants(name, &self.config) {
+            // A built-in system may apply only one kustomization of its manifests.
             let selection = variant.narrowed_to_applied_part(name, &self.config);
+            // A system lists its manifests. Any other name is itself the path.
             let paths = if selection.manifests.is_empty() {
                 vec![PathBuf::from(name)]
             } else {
                 selection.manifests.clone()
             };
-            roots.extend(
+            start_paths.extend(
                 DeploymentCandidate::from_paths(&paths, &self.listing_options)
                     .roots(&self.listing_options),
             );
-            roots.extend(selection.shared_files().cloned());
+            start_paths.extend(selection.shared_files().cloned());
         }
-        self.add_inputs(name, &roots);
+        self.add_inputs(name, &start_paths);
     }
 
-    /// Records the files that these roots lead to, and those that the config file names.
-    fn add_inputs(&mut self, name: &str, roots: &[PathBuf]) {
-        let mut inputs = self.graph.inputs(roots);
+    /// Records the input files of `name`: those that rendering reads when it begins at
+    /// `start_paths`, and those that the config file lists for that name.
+    fn add_inputs(&mut self, name: &str, start_paths: &[PathBuf]) {
+        let mut inputs = self.graph.inputs(start_paths);
         let from_config = self.config.named_files(name).into_iter().filter(|file| file.is_file());
         inputs.files.extend(from_config);
 
@@ -157,8 +169,8 @@ impl<'a> ComparedSide<'a> {
         self.with_shared_files(inputs)
     }
 
-    /// Adds the files of `--with` and `--values`, and makes all paths relative to the top of the
-    /// repository.
+    /// Adds the files of `--with` and `--values`, which all deployments share, and makes all paths
+    /// relative to the top of the repository.
     fn with_shared_files(&mut self, mut inputs: RenderInputs) -> RenderInputs {
         let shared: Vec<PathBuf> = self.request.selection.shared_files().cloned().collect();
         inputs.files.extend(self.graph.inputs(&shared).files);
@@ -168,8 +180,8 @@ impl<'a> ComparedSide<'a> {
         RenderInputs { files, ..inputs }
     }
 
-    /// Returns the names of the candidates to render: those that the user named, and those that
-    /// cannot be shown to be equal in the `other` version.
+    /// Returns the names of the candidates to render: those that the user named, and those that may
+    /// differ in the `other` version.
     pub(super) fn touched_candidates(&self, other: &Self, diff: &Diff) -> BTreeSet<String> {
         let has_same_settings = self.settings_digest() == other.settings_digest();
         let touch_check = TouchCheck::new(self, other, diff);
@@ -177,8 +189,18 @@ impl<'a> ComparedSide<'a> {
         let mut names = BTreeSet::new();
         for (name, candidate) in &self.survey.candidates {
             let is_given = self.request.selection.names_given().contains(name);
-            let is_untouched = || has_same_settings && touch_check.is_untouched(name, candidate);
-            if is_given || !(self.is_shared_file(candidate) || is_untouched()) {
+            if is_given {
+                names.insert(name.clone());
+                continue;
+            }
+            // The file of `--with extra.yaml` is added to the other deployments, and is not
+            // tested by itself.
+            if self.is_shared_file(candidate) {
+                continue;
+            }
+
+            let is_untouched = has_same_settings && touch_check.is_untouched(name, candidate);
+            if !is_untouched {
                 names.insert(name.clone());
             }
         }
@@ -193,9 +215,13 @@ impl<'a> ComparedSide<'a> {
             .any(|file| normalize_path(file) == normalize_path(candidate.path()))
     }
 
-    /// Returns each folder that a release applies and that also contains the file which declares
-    /// that release, if a file beside that declaration changed. With its first patch, such a
-    /// release takes over the folder's deployments.
+    /// Returns the folders whose deployments a release may take over with this change.
+    ///
+    /// Suppose that `prod/sync.yaml` declares a Flux Kustomization that applies `prod`, its own
+    /// folder. As long as that release only applies the files, the deployments in `prod` are
+    /// rendered by themselves. Once it gets a patch, they are rendered as a part of the release,
+    /// although their own files are unchanged. So `prod` is returned if an input file in the folder
+    /// of `sync.yaml` changes.
     fn folders_with_changed_declaration(&self, diff: &Diff) -> BTreeSet<&Path> {
         let files = self.inputs.values().flat_map(|inputs| &inputs.files);
         let changed_folders: BTreeSet<Option<&Path>> =
@@ -216,15 +242,17 @@ impl<'a> ComparedSide<'a> {
     pub(super) fn settings_digest(&self) -> String {
         let mut programs = Vec::new();
         for (image, program) in &self.config.images {
-            // Both versions may use the programs of the base.
+            // The config files of both versions may point into the base's temporary folder. Its
+            // name differs from run to run, so it stays out of the digest.
             let program = program.strip_prefix(&self.version.top_of_base).unwrap_or(program);
             programs.push((image, program));
         }
         digest((programs, &self.config.uses))
     }
 
-    /// Renders the names that are always rendered and these `candidates`, and stores the results.
-    /// Of the releases that they declare, only those in `releases` are rendered.
+    /// Renders the names that are always rendered and these `candidates`, and stores the results in
+    /// [`Self::rendered`]. Of the releases that they declare, only those in `releases` are
+    /// rendered. The version keeps that choice, so that its later runs install the same releases.
     pub(super) async fn render(
         &mut self,
         candidates: &BTreeSet<String>,
@@ -245,7 +273,10 @@ impl<'a> ComparedSide<'a> {
         self.rendered = rendered;
     }
 
-    /// Renders a system or a path. `loaded` has its objects if they were rendered already.
+    /// Renders one system or path. `loaded` has its objects if they were rendered already.
+    ///
+    /// For the base, this also records the scripts and paths in use, so that the change may use
+    /// them too.
     pub(super) async fn load(
         &self,
         selection: &Selection,
@@ -253,14 +284,16 @@ impl<'a> ComparedSide<'a> {
         loaded: Option<Result<(ManifestSet, Releases), ManifestError>>,
     ) -> Result<RenderedDeployment, CommandError> {
         for path in self.config.systems.files(name) {
-            if !self.request.selection.manifests.contains(path)
-                && !selection.trust.admits_path(path)
-            {
+            let is_named_by_user = self.request.selection.manifests.contains(path);
+            let may_be_read = is_named_by_user || selection.trust.admits_path(path);
+            if !may_be_read {
                 return Err(anyhow::anyhow!(selection.trust.refuse_path(path)).into());
             }
         }
 
-        // A selected guarantee may belong to another system, or to the other version.
+        // `subject_of` would fail if the system lacks an id of `--guarantee`. But the id may belong
+        // to another system, or to a guarantee that only the other version has. So the ids are
+        // checked later, against all systems of both versions.
         let mut selection = selection.clone();
         if self.config.systems.sources.contains_key(name) {
             selection.guarantees.clear();
@@ -301,7 +334,7 @@ struct TouchCheck<'c, 'a> {
     diff: &'c Diff,
     /// The files that declare releases.
     declarations: BTreeSet<PathBuf>,
-    /// The names of the edited objects of the [`SHARED_KINDS`].
+    /// The names of the ConfigMaps, Secrets and claims that the change edits.
     edited_names: BTreeSet<&'c str>,
     /// The folders whose deployments a release may have taken over.
     taken_over: BTreeSet<&'c Path>,
@@ -323,8 +356,9 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
         let inputs = &self.side.inputs[name];
         let files = &inputs.files;
 
-        // Plain manifests and Compose files may use a file or an object from anywhere, and cost
-        // little to read.
+        // Plain manifests and Compose files may use a file or an object from anywhere, so their
+        // list of inputs proves nothing. They cost little to read, and count as touched unless
+        // they declare a release or another deployment applies them.
         let is_plain_files =
             matches!(candidate.kind, CandidateKind::Manifests | CandidateKind::Compose)
                 && candidate.stands_alone()
@@ -339,12 +373,14 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
         }
 
         let Some(counterpart) = self.other.survey.candidates.get(name) else { return false };
-        let has_same_files = counterpart.stands_alone() == candidate.stands_alone()
-            && self.other.inputs[name].files == *files;
+        let has_same_role = counterpart.stands_alone() == candidate.stands_alone();
+        let has_same_files = has_same_role && self.other.inputs[name].files == *files;
         has_same_files && !files.iter().any(|file| self.is_affected(file, candidate))
     }
 
     /// Whether a file of the candidate changes, or names an edited object that its Redis may use.
+    /// For example, an unchanged StatefulSet may mount a ConfigMap that the change edits in another
+    /// folder.
     fn is_affected(&self, file: &Path, candidate: &DeploymentCandidate) -> bool {
         if self.diff.changes(file) {
             return true;
@@ -370,8 +406,10 @@ pub(super) async fn render_variants(
         return variants;
     }
 
+    // A step names a variant in quotes, so the name is one of the pieces between them.
     let step_arguments: BTreeSet<&str> =
         steps_of(&subject.system).flat_map(|step| step.value.split(['"', '\''])).collect();
+    // The name `compose` needs no declaration. It stands for a Compose file near the manifests.
     for name in subject.variant_names().into_iter().chain(["compose".to_owned()]) {
         let is_used =
             subject.parts.variants.contains_key(&name) || step_arguments.contains(name.as_str());
@@ -382,6 +420,8 @@ pub(super) async fn render_variants(
     variants
 }
 
+/// Whether the name is that of a system: one with its own features in the config file, or a
+/// built-in one.
 fn is_system(name: &str, config: &Config) -> bool {
     config.systems.own.contains_key(name) || config.built_ins.find(name).is_some()
 }
@@ -393,7 +433,7 @@ fn names_outside_survey(
     selection: &Selection,
     config: &Config,
     survey: &Survey,
-    listing: &LoadOptions,
+    listing_options: &LoadOptions,
 ) -> Vec<String> {
     if given_names.is_empty() {
         return config.systems.sources.keys().cloned().collect();
@@ -403,11 +443,12 @@ fn names_outside_survey(
     for name in given_names {
         let path = Path::new(name);
         let is_wanted = if is_system(name, config) {
+            // A built-in system counts only if this version's config file gives it manifests.
             config.systems.sources.contains_key(name)
         } else if has_candidate_within(survey, path) {
             false
         } else {
-            path.under(listing.root()).exists() || selection.is_chart(name)
+            path.under(listing_options.root()).exists() || selection.is_chart(name)
         };
         if is_wanted {
             names.push(name.clone());
@@ -439,7 +480,9 @@ fn take_survey(
     if is_whole_repository {
         survey.add_repository(options, |_| true)?;
     } else if absent.iter().any(|path| is_in_other_version(path)) {
-        // A path that only the other version has may have another name in this one.
+        // The path may have been renamed. If the user names `cache` and the change renames `redis`
+        // to `cache`, the base has the deployment at `redis`. So add the candidates whose paths
+        // only this version has.
         survey.add_repository(options, |candidate| {
             !is_in_other_version(candidate.path()) && !is_given(candidate.path())
         })?;
@@ -448,7 +491,8 @@ fn take_survey(
     Ok(survey)
 }
 
-/// Records the shell scripts of a system, so that those of the base are allowed to run.
+/// Records the shell scripts of a system, and the paths that its commands name, in `trust`. Only
+/// recorded scripts may run. For the change, `trust` records nothing.
 fn record_scripts(system: &System, trust: &Trust) {
     let mut scripts = Vec::new();
     let mut paths = BTreeSet::new();
@@ -457,7 +501,8 @@ fn record_scripts(system: &System, trust: &Trust) {
             scripts.extend(step.docstring.clone());
         }
         if let Some(command) = Property::RunsLocalCommand.first_argument(step) {
-            // The whole step is allowed, including its number of repetitions.
+            // The whole text of the step is recorded, and not only the command. So a change that
+            // repeats the command more often is not allowed either.
             scripts.push(step.value.clone());
             paths.extend(paths_of_command(command));
         }

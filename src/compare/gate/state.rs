@@ -49,11 +49,14 @@ type RenderedVariants = BTreeMap<String, Option<Arc<ManifestSet>>>;
 /// One version of a deployment or system.
 #[derive(Clone, Debug)]
 pub(super) struct DeploymentState {
-    /// A digest that is equal in both versions if nothing that Redis needs differs.
+    /// Combines the digests of the objects and of their surroundings. It is equal in both versions
+    /// if nothing that Redis needs differs.
     pub(super) content_digest: String,
-    /// A digest of the content with its line numbers, for the verdict cache.
+    /// The key for cached results. It adds the features and all line numbers to the content,
+    /// because cached findings point to lines.
     pub(super) cache_digest: String,
-    /// A digest of the content without the objects: features, programs, clients and variants.
+    /// A digest of what affects a run besides the needed objects: the settings of the config file,
+    /// the clients, the variants and the files that steps read.
     pub(super) surroundings_digest: String,
     /// The objects that Redis needs.
     pub(super) needed_objects: ManifestSet,
@@ -70,10 +73,10 @@ pub(super) struct DeploymentState {
     pub(super) set_arguments: Vec<String>,
     /// For a variant of a chart, the additional `--values` file.
     pub(super) values: Option<PathBuf>,
-    /// The flags with which `verify` reads the paths. `Some` only if the paths are the manifests of
-    /// a system or of its variant.
+    /// The flags with which `verify` reads the paths. They are `Some` only if the paths are the
+    /// manifests of a system or of its variant, on which the events run.
     pub(super) system_flags: Option<Selection>,
-    /// Whether `verify` runs it as a system, and not as a path.
+    /// Whether `verify` runs the guarantees of a system. Otherwise it runs the events on the paths.
     pub(super) has_guarantees: bool,
     /// The files that its scenarios can read.
     pub(super) files: FileDigests,
@@ -87,7 +90,7 @@ pub(super) struct DeploymentState {
     pub(super) objects_digest: String,
     /// The workloads that run Redis.
     pub(super) redis_workloads: BTreeSet<String>,
-    /// The claims that these workloads mount.
+    /// The PersistentVolumeClaims, or Compose volumes, that these workloads mount.
     pub(super) claims: BTreeSet<String>,
     /// The Redis workloads whose own settings and whose clients all show that they are caches. The
     /// value is whether the workload saves snapshots.
@@ -104,10 +107,10 @@ pub(super) struct DeploymentState {
 
 impl DeploymentState {
     /// Computes the state of a rendered deployment. Returns `None` if the deployment has no Redis
-    /// that can run on the target.
+    /// that can run on the target, which is the environment of the run.
     ///
-    /// With a `candidate`, the manifests of a system count as a plain deployment: only the events
-    /// run on them.
+    /// A `candidate` is a group of files that is tested as a plain deployment. With one, only the
+    /// events run, even if the files are the manifests of a system.
     pub(super) async fn from_rendered(
         side: &ComparedSide<'_>,
         rendered: &RenderedDeployment,
@@ -119,7 +122,9 @@ impl DeploymentState {
         let custom_resources = operator_resources(side, rendered);
         let variants =
             if has_guarantees { render_variants(subject).await } else { BTreeMap::new() };
-        if roles.redis.is_empty() && custom_resources.is_empty() && !may_have_redis(&variants) {
+        let has_redis =
+            !roles.redis.is_empty() || !custom_resources.is_empty() || may_have_redis(&variants);
+        if !has_redis {
             return None;
         }
 
@@ -128,12 +133,11 @@ impl DeploymentState {
         add_resources(&mut needed.set, &custom_resources, all_objects);
         let upgraded = subject.upgraded().await;
 
-        // Guarantees may judge any field. And if an upgrade changes a Secret, a client that
-        // restarts may get another password than Redis has.
+        // A new image tag or version label of a client normally does not count as a difference.
+        // It does for guarantees, which may judge any field. It also does if an upgrade changes a
+        // Secret: the client then restarts, and may get another password than Redis has.
         let must_compare_all_fields = candidate.is_none()
-            || upgraded
-                .as_ref()
-                .is_some_and(|set| secret_hashes(set) != secret_hashes(&needed.set));
+            || upgraded.as_ref().is_some_and(|set| has_other_secrets(set, &needed.set));
         let comparable = |set: &ManifestSet| {
             if must_compare_all_fields { set.clone() } else { without_versions(set, &applications) }
         };
@@ -141,6 +145,7 @@ impl DeploymentState {
         let as_upgraded = upgraded.as_ref().map(|set| comparable(set).hashes());
         let objects_digest = digest((as_installed, as_upgraded));
 
+        // The workers are those clients that a run starts.
         let client_fingerprint = ApplicationAnalysis::from_set(&comparable(all_objects))
             .fingerprint()
             + &subject.workers().await.fingerprint();
@@ -152,17 +157,27 @@ impl DeploymentState {
         let surroundings_digest = digest((
             side.settings_digest(),
             client_fingerprint,
-            // A network policy may select a client by its version label, which the fingerprint
-            // leaves out.
+            // The fingerprint leaves version labels out. But a network policy may select a client
+            // by such a label, and a new version then shows as one more failing connection.
             fault_count(&applications),
             step_files.digest,
             variant_hashes(&variants),
         ));
 
+        let content_digest = digest((&objects_digest, &surroundings_digest));
+        let cache_digest = Self::digest_with_lines(
+            &content_digest,
+            rendered,
+            &needed.set,
+            &applications,
+            has_guarantees,
+            side.version,
+        );
+
         let paths = verify_paths(subject, candidate);
-        let mut state = Self {
-            content_digest: digest((&objects_digest, &surroundings_digest)),
-            cache_digest: String::new(),
+        Some(Self {
+            content_digest,
+            cache_digest,
             surroundings_digest,
             objects_digest,
             name: verify_name(subject, candidate, &paths),
@@ -187,35 +202,40 @@ impl DeploymentState {
             upgraded,
             rendered: rendered.clone(),
             applications,
-        };
-        state.cache_digest = state.digest_with_lines(side.version);
-        Some(state)
+        })
     }
 
     /// Returns the digest of the [`CacheKey`].
-    fn digest_with_lines(&self, version: &VersionCheckout) -> String {
-        let RenderedDeployment { subject, set: all_objects } = &self.rendered;
-        let connections = &self.applications.connections;
+    fn digest_with_lines(
+        content_digest: &str,
+        rendered: &RenderedDeployment,
+        needed_objects: &ManifestSet,
+        applications: &ApplicationAnalysis,
+        has_guarantees: bool,
+        version: &VersionCheckout,
+    ) -> String {
+        let RenderedDeployment { subject, set: all_objects } = rendered;
+        let connections = &applications.connections;
 
         // The features of a system do not run if it is tested as a plain deployment.
+        let is_system_as_plain_deployment = is_system(subject) && !has_guarantees;
         let mut features = Vec::new();
-        if self.has_guarantees || !is_system(subject) {
+        if !is_system_as_plain_deployment {
             for document in &subject.system.documents {
                 features.push(digest_of_feature(document, version));
             }
         }
 
-        let objects_read =
-            if self.has_guarantees { all_objects.as_ref() } else { &self.needed_objects };
+        let objects_read = if has_guarantees { all_objects.as_ref() } else { needed_objects };
         let places = objects_read
             .objects
             .iter()
             .flat_map(|object| object.places.values())
             .chain(connections.iter().map(|connection| &connection.place))
             .chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
-        let needed = &self.needed_objects.objects;
+        let needed = &needed_objects.objects;
         digest(CacheKey {
-            content: &self.content_digest,
+            content: content_digest,
             features: &features,
             fields: needed.iter().map(|object| object.places.keys().collect()).collect(),
             connections: connections
@@ -235,8 +255,10 @@ impl DeploymentState {
         })
     }
 
-    /// Whether the Redis workload of this name has one pod and no peers. If no Redis has the name,
-    /// whether that is true of every Redis.
+    /// Whether the Redis workload of this name has one pod, and no replica or Sentinel beside it.
+    ///
+    /// If `name` is `None` or names no Redis, as the id of a guarantee does, the answer is whether
+    /// that is true of every Redis.
     pub(super) fn is_single_pod(&self, name: Option<&str>) -> bool {
         let roles = Roles::of(&self.needed_objects);
         let cannot_fail_over =
@@ -271,6 +293,7 @@ impl DeploymentState {
         for set in [&self.needed_objects].into_iter().chain(&self.upgraded) {
             let roles = Roles::of(set);
             for redis in &roles.redis {
+                // Narrow the roles to this Redis and those that it may replicate with.
                 let group = peers(&roles, redis);
                 let mut group_roles = roles.clone();
                 group_roles
@@ -279,6 +302,7 @@ impl DeploymentState {
 
                 let hashes = set.relevant(&group_roles).set.with_lifecycle_annotations().hashes();
                 let workload = redis.server.id.workload.to_string();
+                // The digest of an upgrade is appended to that of the installation.
                 digests
                     .entry(workload)
                     .or_default()
@@ -296,7 +320,8 @@ struct FilesOfSteps {
     readable: FileDigests,
     /// The files of the variants and of the shell steps, relative to the top of the repository.
     required: BTreeSet<PathBuf>,
-    /// A digest of all objects, files and settings that the steps can read.
+    /// A digest of all objects, files and settings that the steps can read. `None` for a plain
+    /// deployment.
     digest: Option<String>,
 }
 
@@ -393,6 +418,7 @@ fn operator_resources<'r>(
     if side.request.selection.is_local {
         return Vec::new();
     }
+    // Rendering lists such resources as untested, because they have no pods without the operator.
     let untested = rendered.subject.untested();
     untested.iter().filter_map(|untested| untested.resource(&rendered.set)).collect()
 }
@@ -412,6 +438,10 @@ fn add_resources(needed: &mut ManifestSet, resources: &[&Object], all_objects: &
             }
         }
     }
+}
+
+fn has_other_secrets(upgraded: &ManifestSet, installed: &ManifestSet) -> bool {
+    secret_hashes(upgraded) != secret_hashes(installed)
 }
 
 fn secret_hashes(set: &ManifestSet) -> BTreeSet<String> {
@@ -449,7 +479,7 @@ fn verify_name(
     }
 }
 
-/// Whether `verify` needs more than one path to read the candidate in the same way.
+/// Whether the name alone is not enough for `verify` to read the candidate in the same way.
 fn needs_arguments(candidate: &DeploymentCandidate) -> bool {
     !candidate.supporting_files.is_empty()
         || candidate.kind == CandidateKind::Compose

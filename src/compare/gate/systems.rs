@@ -46,7 +46,15 @@ struct RenameLikeness {
     is_only_pair: bool,
 }
 
-/// Selects the systems to compare in both versions, and returns their names.
+/// Whether one version has a system, and can read it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Readability {
+    Absent,
+    Readable,
+    Unreadable,
+}
+
+/// Marks the systems to compare for rendering in both versions, and returns their names.
 pub(super) fn select_systems(sides: &mut [ComparedSide<'_>; 2]) -> Vec<SystemNames> {
     let mut systems = pair_names(&sides[Side::Base].config, &sides[Side::Change].config);
     let given_names = sides[Side::Base].request.selection.names_given();
@@ -126,8 +134,9 @@ pub(super) fn names_with_selected_guarantees(
     Ok(names)
 }
 
-/// Refuses a built-in system without manifests in the repository. Its examples are the same in both
-/// versions, so nothing could fail.
+/// Refuses a selected built-in system for which neither config file names manifests. It would run
+/// on the example manifests that come with this program. Those are the same in both versions, so
+/// nothing could fail.
 pub(super) fn refuse_examples(
     request: &GateRequest<'_>,
     configs: &[Config; 2],
@@ -150,6 +159,7 @@ pub(super) fn refuse_examples(
             continue;
         }
 
+        // Guess the folder of the user's manifests, for the advice in the message.
         let folder = [system.manifests_folder(), name.to_owned(), "k8s".to_owned()]
             .into_iter()
             .find(|folder| version.folder.join(folder).is_dir())
@@ -180,7 +190,8 @@ pub(super) fn check_guarantees(
             let Some(name) = name else { continue };
             match &side.rendered[name] {
                 Ok(rendered) => readable_systems.push(&rendered.subject.system),
-                // The guarantee may be in this system, which is reported as unreadable.
+                // The guarantee may be in the system that cannot be read after the change. That
+                // error is reported later, and "no such guarantee" would hide it.
                 Err(_) if side.version.side == Side::Change => return Ok(()),
                 Err(_) => {}
             }
@@ -192,6 +203,9 @@ pub(super) fn check_guarantees(
 
     let labels: Vec<String> = systems.iter().map(label).collect();
     let mut selection = sides[Side::Base].request.selection.clone();
+
+    // Generic guarantees, whose ids begin with `GEN-`, are tested on plain paths and are in no
+    // system. So such an id is checked only if the user names nothing but systems.
     let has_only_systems =
         !selection.names.is_empty() && selection.names.iter().all(|name| labels.contains(name));
     if !has_only_systems {
@@ -205,7 +219,8 @@ pub(super) fn label(names: &SystemNames) -> String {
     names.iter().flatten().next_back().cloned().unwrap_or_default()
 }
 
-/// Builds the set for the guarantees of a system. The edits of its Rules go into `changes`.
+/// Builds the set for the guarantees of a system. The edits of its Rules go into `changes`, which
+/// collects the results for the report.
 ///
 /// # Errors
 /// Fails if the system can be read in the base and not after the change, because `verify` then
@@ -217,31 +232,33 @@ pub(super) async fn set_of_guarantees(
     changes: &mut Changes,
 ) -> Result<ComparedSet, CommandError> {
     let mut set = ComparedSet { name: label(names), ..ComparedSet::default() };
-    // An entry stays `None` if that version does not have the system.
-    let mut is_readable = [None, None];
+    let mut readability = [Readability::Absent; 2];
     for side in sides.iter_mut() {
         let which_side = side.version.side;
         let Some(name) = &names[which_side] else { continue };
         check_definitions(side, name, diff);
         set.sources.extend(side.inputs[name].files.iter().cloned());
-        is_readable[which_side] = Some(side.rendered[name].is_ok());
 
         match &side.rendered[name] {
             Ok(rendered) => {
+                readability[which_side] = Readability::Readable;
                 let rendered = rendered.clone();
                 set.set_state(
                     which_side,
                     DeploymentState::from_rendered(side, &rendered, None).await,
                 );
+                // A gap is a part of the system that cannot be rendered or run.
                 set.gaps[which_side] = CoverageGap::find_all(side, &rendered);
                 side.version
                     .untested
                     .extend(set.gaps[which_side].iter().map(|gap| gap.subject.clone()));
             }
-            Err(problem) if is_readable[Side::Base] == Some(true) => {
+            // The base came first in this loop, so it is the change that broke the system.
+            Err(problem) if readability[Side::Base] == Readability::Readable => {
                 return Err(side.version.without_temporary_paths(problem));
             }
             Err(problem) => {
+                readability[which_side] = Readability::Unreadable;
                 let shows_redis = true;
                 set.gaps[which_side].push(CoverageGap::for_unreadable(
                     side,
@@ -253,9 +270,9 @@ pub(super) async fn set_of_guarantees(
         }
     }
 
-    let is_repaired =
-        is_readable[Side::Base] == Some(false) && is_readable[Side::Change] != Some(false);
-    if is_repaired {
+    let is_repaired_or_removed = readability[Side::Base] == Readability::Unreadable
+        && readability[Side::Change] != Readability::Unreadable;
+    if is_repaired_or_removed {
         set.gaps[Side::Base].clear();
         changes.note_untested(format!(
             "the guarantees of {} could not run before the change, so their results are new",
@@ -272,6 +289,9 @@ pub(super) async fn set_of_guarantees(
 
 /// Whether the change declares a built-in system for the first time, and also edits the manifests
 /// that the system had in the base.
+///
+/// The first guarantees of a new system may normally fail. In this case they must pass, because the
+/// edit may be what breaks them.
 fn edits_undeclared_built_in(
     set: &ComparedSet,
     sides: &[ComparedSide<'_>; 2],
@@ -284,7 +304,9 @@ fn edits_undeclared_built_in(
         return false;
     }
 
-    // The system may have had a manifest that the change removes or moves.
+    // The base does not say where the manifests of the system were. If the change moves
+    // `k8s/mcp` to `k8s/moved` and declares the latter, the old files are not among the sources.
+    // So any manifest that is gone counts.
     let mut edited_manifests = diff.edited.iter().filter(|file| is_manifest_name(file));
     if edited_manifests.any(|file| !change.version.top.join(file).exists()) {
         return true;
@@ -298,8 +320,8 @@ fn edits_undeclared_built_in(
             .any(|file| overlaps_path(&set.sources, file) || state.files.contains_key(file))
 }
 
-/// Returns the config file, and the new files that a system's entry names under `with` and
-/// `values`.
+/// Returns the files that a change must edit just to declare a system: the config file, and the new
+/// files that the system's entry names under `with` and `values`.
 fn files_of_declaration(system: &str, [base, change]: &[ComparedSide<'_>; 2]) -> BTreeSet<PathBuf> {
     let source = &change.config.systems.sources[system];
     let named = source.with.iter().chain(&source.values);
@@ -311,8 +333,8 @@ fn files_of_declaration(system: &str, [base, change]: &[ComparedSide<'_>; 2]) ->
     files
 }
 
-/// Marks a system as unreadable if one of its step definitions hides a built-in step, as `verify`
-/// does.
+/// Marks a system as unreadable if a step that its features define hides a built-in step, because
+/// `verify` refuses such a system. The check is made only if the change edits a feature file.
 fn check_definitions(side: &mut ComparedSide<'_>, name: &str, diff: &Diff) {
     let Some(Ok(rendered)) = side.rendered.get(name) else { return };
     if !diff.edited.iter().any(|file| is_feature(file)) {
@@ -340,6 +362,7 @@ fn compare_rules(
 ) -> RuleVersions {
     let [old, new] = Side::BOTH.map(|side| match &names[side] {
         Some(name) => read_features(&sides[side], name),
+        // A version without the system has no features, which is not an error.
         None => Some(Vec::new()),
     });
     let are_readable = old.is_some() && new.is_some();
@@ -427,8 +450,8 @@ fn is_input_of_deployment(file: &Path, sides: &[ComparedSide<'_>; 2]) -> bool {
     sides.iter().flat_map(|side| side.inputs.values()).any(|inputs| inputs.files.contains(file))
 }
 
-/// Reports a system that the change renames or points at other files. The old files are then left
-/// without guarantees.
+/// Reports a system that the change renames or points at other files. If the old files still exist,
+/// no guarantee tests them any more. That leaves the change undecided: neither passed nor failed.
 fn report_other_manifests(
     [base, change]: &[ComparedSide<'_>; 2],
     names: &SystemNames,
@@ -447,7 +470,9 @@ fn report_other_manifests(
 
     for path in source.manifests.iter().chain(&source.values) {
         let Some(path_in_repository) = change.version.in_repository(path) else { continue };
-        if change.inputs[new_name].files.iter().any(|file| file.starts_with(&path_in_repository)) {
+        let is_still_used =
+            change.inputs[new_name].files.iter().any(|file| file.starts_with(&path_in_repository));
+        if is_still_used {
             continue;
         }
 
@@ -462,8 +487,8 @@ fn report_other_manifests(
     }
 }
 
-/// Fails if `verify` cannot read the documents of a system after the change, unless it failed in
-/// the same way before.
+/// Fails if `verify` cannot read the Markdown files that a system lists under `documents` after the
+/// change. If it failed in the same way before, that is only a remark in the report.
 pub(super) fn check_documents(
     sides: &[ComparedSide<'_>; 2],
     changes: &mut Changes,

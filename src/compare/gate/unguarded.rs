@@ -46,8 +46,8 @@ enum CheckedPart {
     Deployment,
 }
 
-/// Returns the results in `after` whose scenario did not get to check something that the change
-/// edits.
+/// Returns those results of the run `after` the change whose scenario did not get to check
+/// something that the change edits. `set` is one system in both versions.
 pub(super) fn find_results<'r>(
     set: &ComparedSet,
     after: &'r [ScenarioResult],
@@ -67,12 +67,16 @@ pub(super) fn find_results<'r>(
     unguarded
 }
 
-/// Returns the parts that the scenario should have checked, if it could not run.
+/// Returns the parts that the scenario should have checked, if it could not run. `case` is the
+/// scenario with its system.
 fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
+    // Such a scenario is skipped because the manifests do not have what it is about.
     let manifests_lack_topic = result.cause.as_ref().is_some_and(|cause| cause.absent);
     let mut parts = match &result.outcome {
         Outcome::Unsupported { capability: Capability::Program(image), .. } => {
-            // The built-in disruptions test Redis itself, so only files and objects stay unchecked.
+            // The target has no program for this image. Edits of Redis itself are still tested,
+            // by the built-in disruptions that `gate` also runs. So of what the steps check, only
+            // files and objects count.
             let mut parts = checked_by_steps(case, result);
             parts.retain(|part| matches!(part, CheckedPart::File(_) | CheckedPart::Object { .. }));
             parts.push(CheckedPart::Image(image.clone()));
@@ -82,7 +86,7 @@ fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
             vec![CheckedPart::NetworkPolicies]
         }
         Outcome::Broken { .. } => checked_by_steps(case, result),
-        // A team cannot reword a built-in scenario.
+        // Rewording could make a skipped scenario run, but users cannot reword a built-in one.
         Outcome::Skipped { .. } if !manifests_lack_topic && !case.is_built_in() => {
             checked_by_steps(case, result)
         }
@@ -101,6 +105,7 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
     let mut parts = Vec::new();
     for step in steps {
         parts.extend(files_read_by(step).into_iter().map(CheckedPart::File));
+        // A quoted argument such as "/spec/replicas" is a JSON pointer into the named object.
         let pointer = step
             .value
             .split(['"', '\''])
@@ -109,6 +114,8 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         for (kind, name) in named_by(step) {
             match kind {
                 "object" => parts.push(CheckedPart::Object { name, pointer: pointer.clone() }),
+                // Files were added above, and a variant is compared together with each part. A
+                // rule is a check of this tool, and no part of the manifests.
                 "file" | "variant" | "rule" => {}
                 _ => parts.push(CheckedPart::Workload(name)),
             }
@@ -118,14 +125,15 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         parts.push(CheckedPart::File("README.md".into()));
     }
 
-    // A scenario with an undefined step does not begin. Then only the names in its steps show what
-    // it is about.
+    // A scenario that names nothing is taken to be about Redis, but only if it began. One with an
+    // undefined step never begins, and may be about anything. Then only the names in its steps
+    // count.
     let has_begun = !result.steps.is_empty();
     let names_nothing = parts.is_empty() && !steps.any_has(Property::ReadsMonitoring);
-    let asks_redis = steps.any_has(Property::SendsRedisCommand) || names_nothing;
+    let is_about_redis = steps.any_has(Property::SendsRedisCommand) || names_nothing;
     if steps.any_has(Property::InjectsFault) || steps.any_has(Property::InjectsEvent) {
         parts.push(CheckedPart::Deployment);
-    } else if has_begun && asks_redis {
+    } else if has_begun && is_about_redis {
         parts.push(if case.reads_only_files() {
             CheckedPart::Deployment
         } else {
@@ -136,11 +144,13 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
 }
 
 impl CheckedPart {
-    /// Returns digests that are equal in both versions unless the change edits this part, either in
-    /// the manifests or in a variant that the scenario names.
+    /// Returns fingerprints (digests or whole texts) that are equal in both versions unless the
+    /// change edits this part. The edit may be in the manifests, or in a variant of them that the
+    /// scenario names, such as an overlay.
     fn digests(&self, state: &DeploymentState, case: &Case) -> Vec<String> {
-        let mut digests = match self {
+        let mut fingerprints = match self {
             Self::File(name) => {
+                // `../ops/redis.conf` is matched as `ops/redis.conf`, in any folder.
                 let path_suffix = name.rsplit("./").next().unwrap_or(name);
                 digests_of_files(state, Path::new(path_suffix))
             }
@@ -152,12 +162,12 @@ impl CheckedPart {
             if kind == "variant"
                 && let Some(variant) = state.variants.get(&name)
             {
-                digests.extend(self.digests_of_objects(variant));
+                fingerprints.extend(self.digests_of_objects(variant));
             }
         }
-        digests.extend(self.digests_of_objects(&state.rendered.set));
-        digests.sort();
-        digests
+        fingerprints.extend(self.digests_of_objects(&state.rendered.set));
+        fingerprints.sort();
+        fingerprints
     }
 
     fn digests_of_objects(&self, set: &ManifestSet) -> Vec<String> {

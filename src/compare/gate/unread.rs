@@ -66,21 +66,24 @@ pub(super) fn report(
 ) {
     let [base, change] = sides;
     let scope = paths_in_scope(change);
-    let mut files = Vec::new();
+    let mut unread_files = Vec::new();
     for file in &diff.edited {
         let is_in_scope = scope.iter().any(|path| file.starts_with(path));
         if !files_read.contains(file) && !is_in_excluded_folder(file) && is_in_scope {
             let old = redis_definitions(base, file);
             let new = redis_definitions(change, file);
-            files.push(FileDefinitions { file, old, new });
+            unread_files.push(FileDefinitions { file, old, new });
         }
     }
 
-    let all_old: BTreeSet<String> = files.iter().flat_map(|file| &file.old).cloned().collect();
-    let all_new: BTreeSet<String> = files.iter().flat_map(|file| &file.new).cloned().collect();
-    for FileDefinitions { file, old, new } in &files {
+    let all_old: BTreeSet<String> =
+        unread_files.iter().flat_map(|file| &file.old).cloned().collect();
+    let all_new: BTreeSet<String> =
+        unread_files.iter().flat_map(|file| &file.new).cloned().collect();
+    for FileDefinitions { file, old, new } in &unread_files {
         let is_in_both_versions = sides.iter().all(|side| side.version.top.join(file).exists());
-        // A definition that only moved to another file has not changed.
+        // If `redis.tf` is renamed to `cache.tf`, one file loses its definitions and another gains
+        // the same ones. That changes no Redis.
         let has_only_moved =
             !is_in_both_versions && old.is_subset(&all_new) && new.is_subset(&all_old);
         if old == new || has_only_moved {
@@ -93,6 +96,7 @@ pub(super) fn report(
             "{name} configures a Redis that no deployment here renders; add --values if a chart \
              needs them, or test the result with `verify --from`"
         );
+        // That Redis may hold data, so the change is undecided, and does not just get a warning.
         let may_hide_data = true;
         CoverageGap::for_file(file, reason).report(
             &name,
@@ -103,8 +107,8 @@ pub(super) fn report(
     }
 }
 
-/// Returns the paths that the user named, or else the whole folder, relative to the top of the
-/// repository.
+/// Returns the paths that the user named, or else the whole folder that `gate` works in. They are
+/// relative to the top of the repository.
 fn paths_in_scope(side: &ComparedSide<'_>) -> Vec<PathBuf> {
     let given = side.request.selection.names_given();
     if given.is_empty() {
@@ -157,9 +161,14 @@ fn redis_services_above(side: &ComparedSide<'_>, file: &Path) -> String {
     projects
         .flat_map(|project| &project.paths)
         .filter_map(|path| side.version.in_repository(path))
-        .filter(|path| file.starts_with(path.with_file_name("")))
+        .filter(|path| is_beside_or_above(path, file))
         .flat_map(|path| RedisContent::read(&side.version.top, &path).parts)
         .collect()
+}
+
+fn is_beside_or_above(compose_file: &Path, file: &Path) -> bool {
+    let compose_folder = compose_file.with_file_name("");
+    file.starts_with(compose_folder)
 }
 
 /// Returns the name of each `$NAME` and `${NAME}` in a text.
@@ -195,13 +204,15 @@ pub(super) fn report_builds(
         let has_other_build = has_other_build(service, old, sides);
         let is_undecided = has_other_build || edited_dockerfile.is_some();
 
-        let edited_build = if has_other_build {
+        // The report names one file: the Dockerfile, or else the Compose file, or else a source.
+        let edited_compose_file = if has_other_build {
             change.version.in_repository(&service.place_of("/build").file)
         } else {
             None
         };
-        let edited =
-            edited_dockerfile.or(edited_build).or_else(|| edited_code_in(context, change, diff));
+        let edited = edited_dockerfile
+            .or(edited_compose_file)
+            .or_else(|| edited_code_in(context, change, diff));
         let Some(file) = edited else { continue };
 
         let file = reported_path(&file, change.version);
@@ -222,6 +233,7 @@ fn runs_built_image(service: &Object, state: &DeploymentState, side: &ComparedSi
     // sources are compared already.
     let is_redis = service.json["metadata"]["annotations"][compose::BUILD_ANNOTATION].is_string();
     let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
+    // Under `images:`, the config file may name a program that runs in place of the image.
     if is_redis || Programs::is_configured(&side.config.images, image) {
         return false;
     }
@@ -290,6 +302,7 @@ fn is_named_by_script(
         }
     }
 
+    // Docker numbers the containers of a service, as in `shop-web-1`.
     let first_container = service.container_name(1);
     scripts.iter().any(|script| {
         has_word(script, service.written_name()) || has_word(script, &first_container)

@@ -26,12 +26,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Extensions of files that count as data, unless a command names them. Scripts in features and
-/// runbooks are compared with those of the base.
+/// Extensions of files that count as data and not as programs, unless a command names them.
+/// Features and runbooks (`md`) may hold scripts, but each of those is checked against the scripts
+/// of the base before it runs.
 const DATA_EXTENSIONS: [&str; 7] = ["yaml", "yml", "json", "conf", "acl", "feature", "md"];
 
 /// Restricts what both versions may access, and gives the change the base's config for everything
 /// that can affect this machine. `variables` are the environment variables that the user passes on.
+///
+/// Each edit that is held back leaves the change undecided (neither passed nor failed) in
+/// `changes`, the result of the comparison.
 pub(super) fn confine(
     versions: &mut [VersionCheckout; 2],
     request: &GateRequest<'_>,
@@ -45,13 +49,15 @@ pub(super) fn confine(
 
     let config_file = request.config_file();
     let config_files = versions.each_ref().map(|version| version.folder.join(config_file));
+    // An absolute path is not in the two copies, so both versions read the same file.
     if config_file.is_absolute() || !config_files.iter().any(|file| file.is_file()) {
         return Ok(());
     }
 
     let old_settings = keys_in(&config_files[Side::Base]);
     let mut new_settings = keys_in(&config_files[Side::Change]);
-    for key in hold_back_settings(&old_settings, &mut new_settings, base_config) {
+    let reverted_keys = hold_back_settings(&old_settings, &mut new_settings, base_config);
+    for key in reverted_keys {
         changes.undecided.push(format!(
             "the change to `{key}` in {} was not used; {TRUST_CHANGE_HINT}",
             config_file.display()
@@ -87,6 +93,7 @@ fn hold_back_settings(old: &Value, new: &mut Value, base_config: &Config) -> Vec
     }
 
     for key in ["clients", "registries"] {
+        // A key that the change removes is restored too, but that is not reported.
         if old[key] != new[key] && !new[key].is_null() {
             held_back.push(key);
         }
@@ -99,8 +106,10 @@ fn hold_back_settings(old: &Value, new: &mut Value, base_config: &Config) -> Vec
     held_back
 }
 
-/// Removes the entries of `images` whose program the base does not run, for whatever image. Returns
-/// whether there were any.
+/// Removes the entries of `images` that bring in a new program. Returns whether there were any.
+///
+/// An entry names a program of this machine that runs in place of an image. The change may use any
+/// program that the base lists, even for another image.
 fn hold_back_images(old: &Value, new: &mut Value) -> bool {
     let Some(images) = new.get_mut("images").and_then(Value::as_object_mut) else { return false };
     let known_programs: Vec<&Value> = match old["images"].as_object() {
@@ -115,6 +124,9 @@ fn hold_back_images(old: &Value, new: &mut Value) -> bool {
 
 /// Gives each system the base's `start` list, if the change would let more workloads start. Returns
 /// whether that happened.
+///
+/// A system is an entry under `systems:`, and `start` lists the only workloads that start beside
+/// its Redis. Without that key, there is no limit.
 fn hold_back_start(base_config: &Config, new: &mut Value) -> bool {
     let Some(systems) = new.get_mut("systems").and_then(Value::as_object_mut) else {
         return false;
@@ -128,7 +140,8 @@ fn hold_back_start(base_config: &Config, new: &mut Value) -> bool {
         }
         let Some(allowed) = allowed_to_start(base_config, name) else { continue };
 
-        if !system.get("start").is_some_and(|start| names_only(start, allowed)) {
+        let is_within_limit = system.get("start").is_some_and(|start| names_only(start, allowed));
+        if !is_within_limit {
             system.insert("start".into(), json!(allowed));
             starts_more = true;
         }
@@ -141,6 +154,7 @@ fn allowed_to_start<'c>(base_config: &'c Config, system: &str) -> Option<&'c [St
     let systems = &base_config.systems;
     match systems.start.get(system) {
         Some(allowed) => Some(allowed.as_slice()),
+        // The base limits no system at all, or it has this system and does not limit it.
         None if systems.start.is_empty() || systems.sources.contains_key(system) => None,
         // A new or renamed system must not get around the `start` limits of the base.
         None => Some(&[]),
@@ -152,11 +166,13 @@ fn names_only(start: &Value, allowed: &[String]) -> bool {
     match start {
         Value::Array(names) => names.iter().all(|name| names_only(name, allowed)),
         Value::String(name) => allowed.contains(name),
+        // An empty value names nothing. A name such as `123` is read from YAML as a number.
         other => other.is_null() || allowed.contains(&other.to_string()),
     }
 }
 
-/// Resolves each path under `images` against the base's config file. A bare program name stays.
+/// Resolves each path under `images` against the base's config file, so that `./bin/worker` is the
+/// base's copy of that program in both versions. A bare program name stays.
 fn use_programs_of_base(config: &mut Value, base_config_file: &Path) {
     let Some(images) = config.get_mut("images").and_then(Value::as_object_mut) else { return };
     for program in images.values_mut() {
@@ -175,7 +191,8 @@ fn write_config(mut config: Value, file: &Path) -> io::Result<()> {
     fs::write(file, config.to_string())
 }
 
-/// Gives shell steps the base's version of every changed file that they might run.
+/// Gives shell steps (the steps of scenarios that run commands on this machine) the base's version
+/// of every changed file that they might run.
 ///
 /// If one of the compared deployments (`sets`) needs the changed file, the file keeps its change,
 /// and then no shell step runs at all.
@@ -195,22 +212,29 @@ pub(super) fn hold_back_programs(
         let base_file = base.top.join(path);
         let changed_file = change.top.join(path);
         let is_script = has_shebang(&changed_file);
+        // A task file, such as a Makefile, consists of recipes that run separately.
         let is_task_file =
             has_recipes(path) && sets.iter().any(|set| set.has_guarantees() && set.may_read(path));
 
-        // The change edits only recipes (such as Makefile targets) that no step runs.
-        if is_task_file && base_file.is_file() && sets.iter().all(|set| set.is_same_for_steps(path))
-        {
+        // If the steps run `make restore` and the change edits only `lint`, the base's file gives
+        // the same result, and there is nothing to report.
+        let edits_only_unused_recipes = is_task_file
+            && base_file.is_file()
+            && sets.iter().all(|set| set.is_same_for_steps(path));
+        if edits_only_unused_recipes {
             take_from_base(&base_file, &changed_file, path)?;
             continue;
         }
 
         let is_data = has_data_extension(path) && !is_script && !is_task_file;
-        if is_data && !base.trust.is_named_by_base_command(path) {
+        let is_data_of_command = is_data && base.trust.is_named_by_base_command(path);
+        if is_data && !is_data_of_command {
             continue;
         }
 
-        let is_required = is_data || sets.iter().any(|set| set.requires(path));
+        // With the base's version of a required file, the run would not test the change. A
+        // folder, such as a submodule, is not replaced either.
+        let is_required = is_data_of_command || sets.iter().any(|set| set.requires(path));
         if is_required || base_file.is_dir() || changed_file.is_dir() {
             change.trust.note_altered_program(path);
             continue;
@@ -241,18 +265,18 @@ fn has_data_extension(path: &Path) -> bool {
 fn report_outdated_files(outdated: &[&Path], sets: &mut [ComparedSet], changes: &mut Changes) {
     let [first, others @ ..] = outdated else { return };
 
-    // The verdict is not that of the merged files, so the next change must not find it in the
-    // cache.
+    // Once this change is merged, it is the base of the next one, whose run looks for its results
+    // in the cache. These results came from older scripts, so their key must not match.
     for state in sets.iter_mut().flat_map(|set| &mut set.states[Side::Change]) {
         if state.has_guarantees {
             state.cache_digest.push_str(" held back");
         }
     }
 
-    let others =
+    let more =
         if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     changes.note_untested(format!(
-        "the scenarios ran with the base's version of {}{others}; {TRUST_CHANGE_HINT}",
+        "the scenarios ran with the base's version of {}{more}; {TRUST_CHANGE_HINT}",
         first.display()
     ));
 }

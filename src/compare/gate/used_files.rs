@@ -44,17 +44,19 @@ pub(super) struct UsedFiles {
     pub(super) unnamed_scripts: BTreeSet<PathBuf>,
 }
 
-/// A part of a named script or Makefile. It runs only if a command asks for its target.
+/// A recipe of a file that the commands name, which is not yet known to run. A target of a Makefile
+/// runs only if a command asks for it. A recipe without a target always runs.
 struct PendingRecipe {
     file: PathBuf,
     recipe: Recipe,
 }
 
-/// Returns which of the `files` the `commands` may use, if they start in one of the `folders`.
+/// Returns which of the files of the repository the `commands` may use, if they start in one of the
+/// `folders`. `unmatched_files` begins as all files, and loses each one that is found to be used.
 pub(super) fn used_by(
     commands: &[&str],
     folders: &[PathBuf],
-    mut files: Vec<PathBuf>,
+    mut unmatched_files: Vec<PathBuf>,
 ) -> UsedFiles {
     let mut mentions =
         Mentions { folders: folders.iter().cloned().collect(), ..Mentions::default() };
@@ -62,13 +64,13 @@ pub(super) fn used_by(
         mentions.add_script(command);
     }
     let all_folders: BTreeSet<PathBuf> =
-        files.iter().filter_map(|file| file.parent().map(Path::to_owned)).collect();
+        unmatched_files.iter().filter_map(|file| file.parent().map(Path::to_owned)).collect();
 
     // A recipe that runs may name further files and targets, so repeat until no new recipe runs.
     let mut used = UsedFiles::default();
     let mut pending: Vec<PendingRecipe> = Vec::new();
     loop {
-        for file in files.extract_if(.., |file| mentions.may_use(file)) {
+        for file in unmatched_files.extract_if(.., |file| mentions.may_use(file)) {
             if is_script(&file) {
                 pending.extend(read_recipes(&file));
             } else {
@@ -93,7 +95,8 @@ pub(super) fn used_by(
 
     used.applied = all_folders.into_iter().filter(|folder| mentions.may_apply(folder)).collect();
     if mentions.calls_a_script || !used.scripts.is_empty() {
-        used.unnamed_scripts = files.into_iter().filter(|file| is_shell_script(file)).collect();
+        used.unnamed_scripts =
+            unmatched_files.into_iter().filter(|file| is_shell_script(file)).collect();
     }
     used
 }
@@ -111,15 +114,16 @@ fn read_recipes(file: &Path) -> Vec<PendingRecipe> {
 struct Mentions {
     /// The folders in which the commands start, and those of the called scripts.
     folders: BTreeSet<PathBuf>,
-    /// Each word without wildcards, as the suffix of a path.
+    /// Each word without wildcards, as the suffix of a path. Any word may be a path, so this also
+    /// has the names of commands, such as `make`.
     paths: BTreeSet<PathBuf>,
     /// Each word with wildcards that looks like a path.
     patterns: BTreeMap<PathBuf, PathPattern>,
     /// The imported modules, as suffixes of paths without an extension.
     modules: BTreeSet<PathBuf>,
-    /// The targets of task runners, which may have wildcards.
+    /// The targets of task runners, such as `restore` in `make restore`. They may have wildcards.
     targets: BTreeSet<String>,
-    /// The arguments of `-k` and `-f`.
+    /// The arguments of `-k` and `-f`, as in `kubectl apply -k k8s/job`.
     applied: BTreeSet<PathBuf>,
     /// Whether a command may run a script whose name is not in the text.
     calls_a_script: bool,
@@ -155,13 +159,17 @@ impl Mentions {
         let path = path_suffix(word);
         let text = path.to_string_lossy().into_owned();
         // An absolute path is in a pod or on the machine, and not in the repository.
-        if word.starts_with('/') || !text.contains(char::is_alphanumeric) {
+        let is_absolute = word.starts_with('/');
+        // A word such as `*` or `*/*` would match every file.
+        let has_name = text.contains(char::is_alphanumeric);
+        if is_absolute || !has_name {
             return;
         }
 
         if !text.contains(['*', '?']) {
             self.paths.insert(path);
         } else if word.contains(['/', '.']) {
+            // `ops/*` and `*.sh` look like paths, and a key pattern such as `job:*` does not.
             self.patterns.entry(path).or_insert_with(|| PathPattern::new(&text));
         }
     }
@@ -185,8 +193,8 @@ impl Mentions {
     fn may_name(&self, file: &Path) -> bool {
         let mut matched_lengths = suffix_lengths(&self.paths, file);
 
-        // The command `make` counts as the bare name `Makefile`, which is a suffix of one
-        // component.
+        // The command `make` reads a `Makefile` without naming it. So it counts like the word
+        // `Makefile`, which matches the last one of the components of the path.
         let runners = recipes::runners_of(file);
         if runners.iter().any(|runner| self.paths.contains(Path::new(runner))) {
             matched_lengths.push(1);
@@ -209,8 +217,9 @@ impl Mentions {
         let is_entry_point = PACKAGE_ENTRY_POINTS.iter().any(|known| stem == *known);
         let module = if is_entry_point { file.with_file_name("") } else { file.with_extension("") };
 
-        // A package may be installed from any folder, so a name of several parts is enough. But
-        // `import redis` does not mean `app/redis.py`.
+        // A package may be installed from any folder, so `import store.keys` matches every
+        // `store/keys.py`. A name of one part must also be in a folder in which the commands may
+        // run, or else `import redis` would match `app/redis.py`.
         let lengths = suffix_lengths(&self.modules, &module);
         lengths.iter().any(|length| *length > 1) || self.is_reachable(&module, &lengths)
     }
@@ -222,13 +231,17 @@ impl Mentions {
         }
 
         // The folder may reach `kubectl` through a variable: `O=k8s/job; kubectl apply -k "$O"`.
+        // So a kustomization also counts if any word names it with at least two components.
         let is_mentioned = suffix_lengths(&self.paths, folder).iter().any(|length| *length > 1);
         is_mentioned && folder.join("kustomization.yaml").is_file()
     }
 
-    /// Whether a suffix of `path` starts in a folder in which the commands may run. `lengths` are
-    /// the numbers of components of the suffixes to try. This keeps `pod/$NAME` from matching the
-    /// files of `src/pod`.
+    /// Whether a word that matches the end of `path` can really lead to it. `lengths` has the
+    /// number of components of each such word.
+    ///
+    /// For example, `ops/a.sh` has the length 2. It leads to `deploy/ops/a.sh` only if the commands
+    /// may run in `deploy`. Without this check, `kubectl wait pod/$NAME` would match the files of
+    /// `src/pod`.
     fn is_reachable(&self, path: &Path, lengths: &[usize]) -> bool {
         lengths
             .iter()
@@ -287,8 +300,10 @@ fn may_run_unnamed_file(program: &str) -> bool {
     program.contains('*') || INTERPRETERS.contains(&name) || FOLDER_RUNNERS.contains(&name)
 }
 
-/// Returns the part of a path after its last `..` or `.`, without leading variables that stand for
-/// folders. A variable is a `*` in `word`.
+/// Returns the end of a path that does not depend on the current folder: the part after its last
+/// `..` or `.`, without leading variables that stand for folders.
+///
+/// A variable has become a `*` in `word`. So both `../ops/a.sh` and `*/ops/a.sh` give `ops/a.sh`.
 fn path_suffix(word: &str) -> PathBuf {
     let mut parts = word.trim_end_matches('/').rsplit('/');
     let name = parts.next();
@@ -296,7 +311,8 @@ fn path_suffix(word: &str) -> PathBuf {
     folders.into_iter().rev().skip_while(|part| *part == "*").chain(name).collect()
 }
 
-/// Returns the number of components of each suffix of `path` that is among `suffixes`.
+/// Returns the number of components of each suffix of `path` that is among `suffixes`. For
+/// `deploy/ops/a.sh` and the suffixes `a.sh` and `ops/a.sh`, these are 1 and 2.
 fn suffix_lengths(suffixes: &BTreeSet<PathBuf>, path: &Path) -> Vec<usize> {
     let mut lengths = Vec::new();
     for (length, start) in path.ancestors().enumerate().skip(1) {

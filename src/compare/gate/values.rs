@@ -34,7 +34,10 @@ impl EditedValue {
 }
 
 /// Moves each new finding of the set that is in an unchanged template to the edited value that its
-/// line uses, or else to the only edit of the change.
+/// line uses. If the line uses none and the change edits only one value, the finding moves to that
+/// value.
+///
+/// `set` is one deployment in both versions, and `changes` is the result of the whole comparison.
 pub(super) fn point_at_edits(
     set: &ComparedSet,
     versions: &[VersionCheckout; 2],
@@ -55,6 +58,7 @@ pub(super) fn point_at_edits(
 
     for index in 0..changes.findings.len() {
         let reported = &changes.findings[index];
+        // A finding names its deployment either as `verify` got it or as the report shows it.
         let is_of_set = reported.system == state.name || reported.system == set.name;
         if changes.is_old_finding(index) || !is_of_set {
             continue;
@@ -127,16 +131,22 @@ fn move_finding(changes: &mut Changes, index: usize, template: &Place, value: &E
     let evidence = format!("the change edits the value `{key}`; the template is {template}");
     reported.finding.evidence.insert(0, evidence);
     reported.finding.place = Some(place.clone());
-    // Only a run knows which values are secret, so the line is not quoted.
+    // The excerpts quote the line of the template. They are not replaced with the line of the
+    // value, because it may be a secret, and only a run knows which values are.
     reported.finding.excerpt = None;
     reported.excerpt = None;
 
-    for change in &mut changes.changes {
-        if !change.findings.contains(&index) || change.place.as_ref() != Some(template) {
+    // Each entry compares the results of one test in both versions, and lists the findings that
+    // explain them.
+    for compared_test in &mut changes.changes {
+        let cites_template = compared_test.findings.contains(&index)
+            && compared_test.place.as_ref() == Some(template);
+        if !cites_template {
             continue;
         }
-        change.place = Some(place.clone());
-        for reason in &mut change.why {
+
+        compared_test.place = Some(place.clone());
+        for reason in &mut compared_test.why {
             *reason = reason.replace(&template.to_string(), &place.to_string());
         }
     }

@@ -51,6 +51,7 @@ impl VerdictCache {
             .remarks
             .iter()
             .any(|remark| matches!(remark.kind, RemarkKind::FailedPull { .. }));
+        // With registries turned off, the next run would lack the image too.
         let may_pull_next_time = has_failed_pull && !is_without_registries();
         let is_complete = !verdict.scenarios.is_empty() && verdict.scenarios.iter().all(is_final);
         if is_complete && !may_pull_next_time {
@@ -75,8 +76,9 @@ impl VerdictCache {
 
 /// Looks up the ids of Docker's images, for use in cache keys.
 ///
-/// A run prefers these images to those of our image cache, which learns of a new build only during
-/// that run.
+/// This program has an image cache of its own, whose content is part of every key. That is not
+/// enough: after `docker compose build`, a run takes the new image from Docker, and our cache
+/// learns of it only during that run. Without the ids, the verdict of the old image would be used.
 pub(super) struct DockerImages {
     docker: Option<Docker>,
     /// The id of each image name, so that Docker is asked only once. `None` if it has no such
@@ -112,6 +114,7 @@ impl DockerImages {
         let mut known_ids = self.ids.borrow_mut();
         for container in set.workloads().flat_map(|workload| workload.containers()) {
             let image = container.json["image"].as_str().unwrap_or_default();
+            // For a Compose service with `build`, ask for the name that Compose gives its image.
             let name = BuiltImage::from_reference(image)
                 .map_or_else(|| image.to_owned(), |built| built.name());
             if let Some(id) = known_ids.entry(name.clone()).or_insert_with(|| docker.id_of(&name)) {
@@ -122,10 +125,11 @@ impl DockerImages {
     }
 }
 
-/// Returns a digest of the programs under `images:` in the config file.
+/// Returns a digest of the programs under `images:` in the config file, which run in place of
+/// images.
 ///
-/// A program in the repository counts with its whole folder, because it sees that folder in its
-/// pod.
+/// A program in the repository counts with the content of its whole folder, because it sees that
+/// folder in its pod. Any other program counts with its size and modification time.
 pub(super) fn digest_of_programs(
     config: &Config,
     version: &VersionCheckout,
@@ -134,13 +138,14 @@ pub(super) fn digest_of_programs(
     let mut installed = Vec::new();
     let mut contents = Vec::new();
     for program in config.images.values() {
-        let is_in_path = program.components().count() == 1;
-        let path = if is_in_path {
+        let is_bare_name = program.components().count() == 1;
+        let path = if is_bare_name {
             which::which(program).unwrap_or_default()
         } else {
             normalize_path(&program.under(version.root()))
         };
 
+        // An untrusted change runs the base's copy of a program.
         let is_in_repository =
             path.starts_with(&version.top) || path.starts_with(&version.top_of_base);
         if is_in_repository && let Some(folder) = path.parent() {
@@ -156,7 +161,8 @@ pub(super) fn digest_of_programs(
 fn digests_of_files(folder: &Path, version: &VersionCheckout, config_file: &Path) -> Vec<String> {
     let mut files = files_below(folder, version.root());
     files.retain(|file| !file.is_symlink() && file.is_file());
-    // The copy of the config file names the temporary folders of this run.
+    // `gate` writes the paths of its temporary folders into the copy of the config file. With that
+    // file, the digest would be another one in each run.
     files.retain(|file| file.file_name() != config_file.file_name());
     files.sort();
     files.iter().map(|file| digest((file.strip_prefix(folder).ok(), fs::read(file).ok()))).collect()
@@ -164,8 +170,8 @@ fn digests_of_files(folder: &Path, version: &VersionCheckout, config_file: &Path
 
 /// Whether the `other` version has each bad result of this verdict too.
 ///
-/// A bad result that only one run shows may come from a race. In the cache, it would excuse a real
-/// regression in the next change.
+/// A bad result that only one run shows may come from a race. If it were cached, the next change
+/// would find its base failing already, and a real regression would pass.
 pub(super) fn is_confirmed_by(verdict: &RunResults, other: &RunResults) -> bool {
     bad_results(verdict).is_subset(&bad_results(other))
 }
@@ -200,7 +206,9 @@ fn bad_results(verdict: &RunResults) -> BTreeSet<BadResult<'_>> {
     bad
 }
 
-/// Whether the scenario has an outcome that is worth caching.
+/// Whether the scenario has an outcome that is worth caching. That excludes a test that itself
+/// broke, and an event that was not tried. A skipped scenario counts only if the manifests do not
+/// have what it is about.
 fn is_final(scenario: &ScenarioResult) -> bool {
     let is_tried =
         scenario.survival.as_ref().is_none_or(|survival| survival.fate != Fate::NotTried);

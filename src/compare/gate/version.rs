@@ -66,22 +66,27 @@ impl<T> IndexMut<Side> for [T; 2] {
 
 /// A temporary copy of all files of the repository in one version.
 pub(super) struct VersionCheckout {
-    /// The top folder of this copy.
+    /// The top folder of the repository in this copy.
     pub(super) top: PathBuf,
-    /// The top folder of the base's copy.
+    /// The top folder of the repository in the base's copy.
     pub(super) top_of_base: PathBuf,
-    /// The folder that reported paths are relative to: the user's current folder within this copy,
-    /// or the top.
+    /// The folder of this copy that `gate` works in. Paths on the command line and in the report
+    /// are relative to it.
+    ///
+    /// If the user names a path, a system or a config file, it corresponds to the user's current
+    /// folder. Otherwise it is the top.
     pub(super) folder: PathBuf,
-    /// The same folder in the other version.
+    /// The folder that `gate` works in, in the copy of the other version.
     pub(super) other_folder: PathBuf,
-    /// Limits what this version may reach when it is rendered and run.
+    /// Limits which files, scripts and variables this version may use when it is rendered and run.
     pub(super) trust: Trust,
-    /// The folder for the built-in files, used unless the repository is a checkout of this program.
+    /// The temporary folder for the features and examples that come with this program. It is not
+    /// needed if the repository is a checkout of this program, which has those files itself.
     pub(super) built_in_folder: PathBuf,
     /// The submodules and links that were left out of this copy.
     pub(super) left_out: Vec<LeftOut>,
-    /// The declared releases to render, at any depth.
+    /// The releases to render, including those that other releases declare. A release is a chart or
+    /// folder that a tool such as Flux installs.
     pub(super) selected_releases: Vec<String>,
     /// The kinds and names of the releases and resources that cannot run, such as
     /// `HelmRelease jobs`.
@@ -91,7 +96,8 @@ pub(super) struct VersionCheckout {
 }
 
 impl VersionCheckout {
-    /// Writes the files of the commit or tree `id` into a new folder in `scratch`.
+    /// Writes the files of the commit or tree `id` into a new folder in `scratch`. `subfolder` is
+    /// the folder to work in, relative to the top of the repository.
     pub(super) fn write(
         repository: &Repository,
         id: &str,
@@ -100,8 +106,8 @@ impl VersionCheckout {
         subfolder: &Path,
         trust: &Trust,
     ) -> Result<Self, VersionError> {
-        // Compose names a project after its folder, but drops `~` and `+`. So both copies get the
-        // same project name as the repository.
+        // The two copies need different folders, but Compose names a project after its folder. It
+        // drops `~` and `+` from that name, so `shop~` and `shop+` are both the project `shop`.
         let repository_name = repository.top.file_name().unwrap_or_default().to_string_lossy();
         let project = compose::project_name(&repository_name);
         let top_folders = ["~", "+"].map(|suffix| scratch.join(format!("{project}{suffix}")));
@@ -109,10 +115,12 @@ impl VersionCheckout {
         let top = top_folders[side].clone();
         let left_out = repository.write(id, &top)?;
 
-        // The user's folder may not exist in this version.
+        // Collecting the components drops a trailing slash. The folder may not exist in this
+        // version, for example if the change adds it.
         let folder: PathBuf = top.join(subfolder).components().collect();
         std::fs::create_dir_all(&folder)?;
-        // The paths in releases start at the top of the repository, which `.git` marks.
+        // The paths in releases start at the top of the repository. Rendering finds the top by
+        // looking for `.git`, so the copy gets an empty one.
         std::fs::create_dir_all(top.join(".git"))?;
 
         let trust = trust.rooted_at(&folder);
@@ -130,7 +138,8 @@ impl VersionCheckout {
         })
     }
 
-    /// Returns the user's selection, with the files, releases and trust of this version.
+    /// Returns the names and flags of the command line, adapted to this copy: with its files, its
+    /// releases and its trust.
     pub(super) fn selection(&self, request: &GateRequest<'_>) -> Selection {
         let mut selection =
             request.selection.for_copy(&self.folder, &self.other_folder, request.current_folder);
@@ -167,7 +176,8 @@ impl VersionCheckout {
             .unwrap_or(path)
     }
 
-    /// Returns the folder that the paths of the manifests and the config file are relative to.
+    /// Returns the folder that `gate` works in, as the type that the readers of manifests and of
+    /// the config file resolve relative paths against.
     pub(super) fn root(&self) -> &BaseFolder {
         self.trust.root()
     }

@@ -21,6 +21,9 @@ use crate::{
 use std::collections::BTreeSet;
 
 /// Returns the losses for the clients that move to other data or lose the address of this Redis.
+///
+/// A connection is a setting, such as the variable `REDIS_URL`, with the address in it and the
+/// clients (workloads) that have it.
 pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let mut losses = clients_that_leave(redis);
     losses.extend(clients_without_address(redis));
@@ -28,7 +31,8 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     losses
 }
 
-/// Returns a loss for each client that gets another Redis or database in the place of this one.
+/// Returns a loss for each client that gets another Redis or database in the place of this one, and
+/// so leaves its data behind. Connections to a cache are skipped, because their data may be lost.
 fn clients_that_leave(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let connections_to_same_data = new_connections_to_group(redis);
 
@@ -42,6 +46,7 @@ fn clients_that_leave(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
             }
             let Some(new) = added_connection(redis.pair, client) else { continue };
 
+            // If only the number of the database changes, the message names that.
             let target = match database_of(new) {
                 Some(number) if new.address == old.address => format!("database {number}"),
                 _ => new.address.clone(),
@@ -82,7 +87,8 @@ fn added_connection<'p>(pair: &'p DeploymentPair<'_>, client: &str) -> Option<&'
         .find(|new| !before.iter().any(|old| has_same_target(old, new)))
 }
 
-/// Whether a run knows enough about the connection to try it.
+/// Whether a run knows enough about the connection to try it. `dial` holds those details, such as
+/// the number of the database.
 fn is_testable(connection: &AppConnection) -> bool {
     connection.dial.is_some()
 }
@@ -95,8 +101,11 @@ fn has_same_target(old: &AppConnection, new: &AppConnection) -> bool {
     old.address == new.address && database_of(old) == database_of(new)
 }
 
+/// Whether `new` may lead to the database of `old`. An unknown database may be the same one, but an
+/// address outside the manifests is not.
 fn may_reach_same_database(old: &AppConnection, new: &AppConnection) -> bool {
-    !new.is_external && (database_of(new).is_none() || database_of(new) == database_of(old))
+    let may_be_same_number = database_of(new).is_none() || database_of(new) == database_of(old);
+    !new.is_external && may_be_same_number
 }
 
 fn database_of(connection: &AppConnection) -> Option<u32> {
@@ -117,6 +126,8 @@ fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
 
     let mut losses = Vec::new();
     for old in redis.old_connections() {
+        // A connection that never worked is no loss. One that fails only after a restart or a
+        // failover did work until then.
         let was_broken =
             old.fault.as_ref().is_some_and(|fault| !fault.kind.needs_restart_or_failover());
         if was_broken {
@@ -125,6 +136,8 @@ fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
 
         let replacements = possible_replacements(redis, old);
         for client in &old.clients {
+            // A doubtful client only shares an env file with other programs, and may never have
+            // used Redis.
             let is_remaining_client =
                 remaining_workloads.contains(client) && !old.doubtful.contains(client);
             if is_remaining_client && !replacements.iter().any(|new| has_client(new, client)) {
@@ -141,17 +154,22 @@ fn possible_replacements<'r>(
     redis: &'r ComparedRedis<'_>,
     old: &AppConnection,
 ) -> Vec<&'r AppConnection> {
-    // `clients_that_leave` reports an external address if data stays behind.
+    // If a client moves to a Redis outside the manifests and leaves data behind,
+    // `clients_that_leave` reports that. The external address then counts as a replacement, so that
+    // the client is not reported twice.
     let is_external_reported = redis.severity_of_abandoning_data().is_some() && !is_for_cache(old);
-    let before = &redis.pair.old.state.applications.connections;
+    let old_connections = &redis.pair.old.state.applications.connections;
 
     let mut replacements = Vec::new();
     for new in &redis.pair.new.state.applications.connections {
         if new.is_external && !is_external_reported {
             continue;
         }
-        // Another connection that the client already had before the change is no replacement.
-        if new.address == old.address || !before.iter().any(|known| is_same_setting(known, new)) {
+
+        // A connection to another address that the client already had is no replacement. If a
+        // client loses `QUEUE_URL` and keeps `CACHE_URL`, it has still lost its queue.
+        let existed_before = old_connections.iter().any(|known| is_same_setting(known, new));
+        if new.address == old.address || !existed_before {
             replacements.push(new);
         }
     }
@@ -171,8 +189,9 @@ fn clients_without_inline_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLos
     let closed_routes: Vec<&ServicePort> =
         old_routes.iter().filter(|route| !has_service(&new_routes, &route.key)).collect();
 
+    // A client whose address is in a setting is left to the other checks and to the runs.
     let new_usage = new.usage(redis.new);
-    let new_connections = new_usage.connections.iter().filter(|new| is_testable(new));
+    let new_connections = new_usage.connections.iter().filter(|connection| is_testable(connection));
     let connections = redis.old_connections().chain(new_connections);
     let clients_with_setting: BTreeSet<&String> =
         connections.flat_map(|connection| &connection.clients).collect();
@@ -193,6 +212,7 @@ fn clients_without_inline_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLos
             continue;
         }
 
+        // A client that the change removes has lost nothing.
         let Some(object) = new.index.get(workload) else { continue };
         let client_name = object.report_name();
         let address =
@@ -210,8 +230,9 @@ fn has_service(routes: &[ServicePort], service: &ObjectKey) -> bool {
     routes.iter().any(|route| route.key == *service)
 }
 
-/// Whether a command of the workload still uses the address of a route that the change closes. The
-/// check of that route reports such a command already, except in Compose.
+/// Whether the check of the routes already reports this workload. It does so if a command of the
+/// workload, such as `redis-cli -h redis`, still uses the address of a route that the change
+/// closes. For a Compose file, that check does not report such commands.
 fn has_stranded_command(
     redis: &ComparedRedis<'_>,
     workload: &ObjectKey,
@@ -221,7 +242,7 @@ fn has_stranded_command(
     !redis.pair.old.is_of_compose(redis.old) && calls.any(|call| call.workload == *workload)
 }
 
-/// Returns the clients without init containers, which often only wait for Redis.
+/// Returns the containers that use Redis, except init containers, which often only wait for it.
 fn main_clients<'v>(view: &'v DeploymentView<'_>) -> impl Iterator<Item = &'v Client> {
     view.roles.clients.iter().filter(|client| !client.id.pointer.contains("/initContainers/"))
 }

@@ -2,9 +2,8 @@
 //! objects stay equal.
 //!
 //! Each case becomes a [`PredictedLoss`]: a finding of `gate` that comes from the files alone,
-//! without a run. The base is the version before the change. A holder is an object whose deletion
-//! may delete the data: a claim, a namespace or a workload. A release is a declaration of what a
-//! tool such as Flux or Argo CD installs.
+//! without a run. The base is the version before the change. A claim is a PersistentVolumeClaim or
+//! a Compose volume, written as text such as `claim shop/redis-data`.
 
 use super::view::DeploymentPair;
 use crate::{
@@ -24,16 +23,18 @@ pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let mut losses = Vec::new();
     for old in &pair.old.roles.redis {
         let key = &old.server.id.workload;
+        // This is `None` if the change removes the Redis.
         let new = pair
             .redis_in_both()
-            .find(|(known, _)| known.server.id == old.server.id)
+            .find(|(in_base, _)| in_base.server.id == old.server.id)
             .map(|(_, new)| new);
         let (kept_claims, dropped_claims): (Vec<String>, Vec<String>) =
             claims(pair.old.index.manifests, key)
                 .into_iter()
                 .partition(|claim| pair.new.state.claims.contains(claim));
 
-        if !pair.caches.contains(key) {
+        let may_lose_data = pair.caches.contains(key);
+        if !may_lose_data {
             for claim in &dropped_claims {
                 let text = describe_dropped_claim(pair, old, claim);
                 losses.push(needs_migration(new.unwrap_or(old), text));
@@ -67,8 +68,10 @@ fn needs_migration(redis: &Redis, text: String) -> PredictedLoss {
     )
 }
 
-/// Returns for each Redis workload that loses a claim why the change deletes its data. The reason
-/// is `None` if the deployment tool keeps the claim.
+/// Predicts for the Redis workloads of the base whether the change deletes their data.
+///
+/// The value is the reason for the deletion. It is `None` if Redis stops mounting a claim that the
+/// deployment tool leaves in the cluster. A workload whose claims stay in use has no entry.
 pub(super) fn deletions(pair: &DeploymentPair<'_>) -> BTreeMap<ObjectKey, Option<String>> {
     let mut deletions = BTreeMap::new();
     for redis in pair.old.roles.redis.iter().filter(|redis| !pair.old.is_of_compose(redis)) {
@@ -82,13 +85,15 @@ pub(super) fn deletions(pair: &DeploymentPair<'_>) -> BTreeMap<ObjectKey, Option
 
         let old_claims = claims(pair.old.index.manifests, key);
         if old_claims.iter().any(|claim| !pair.new.state.claims.contains(claim)) {
+            // Insert `None`, unless another Redis of this workload has recorded a reason.
             deletions.entry(key.clone()).or_default();
         }
     }
     deletions
 }
 
-/// Records the deletions in the objects that the upgrade starts from, so that its run sees them.
+/// Stores the predictions as annotations on the workloads of the base. The upgrade test reads them
+/// there, because rendered manifests no longer show which tool applies them.
 pub(super) fn record_deletions(
     set: &mut ComparedSet,
     mut deletions: BTreeMap<ObjectKey, Option<String>>,
@@ -101,13 +106,14 @@ pub(super) fn record_deletions(
     }
 }
 
-/// Returns why the change deletes a claim that this Redis mounts in the base, or its data.
+/// Returns why the change deletes this claim of the base, or else another object that takes the
+/// data with it, such as the namespace. Returns `None` if the data stays.
 fn deletion_of(pair: &DeploymentPair<'_>, redis: &Redis, claim: &str) -> Option<String> {
     if pair.old.is_of_compose(redis) {
         return None;
     }
 
-    let (_, name) = claim.rsplit_once('/')?;
+    let (_kind_and_namespace, name) = claim.rsplit_once('/')?;
     let key = claim_key(&redis.server.id.workload.namespace, name);
     match removal_of(pair, &key) {
         Some(removal) => Some(removal.describe(&key)),
@@ -148,12 +154,15 @@ fn losses_by_tools(
     for holder in &holders {
         let Some(old_object) = applied_before.find(holder) else { continue };
         let new_object = applied_after.find(holder);
-        let deletion_matters = if holder == old_key {
+        let is_the_workload = holder == old_key;
+        let deletion_matters = if is_the_workload {
+            // A deleted StatefulSet takes its claims with it only under this policy.
             let policy =
                 old_object.str_at("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted");
             needs_data && policy == Some("Delete")
         } else {
-            // Even a cache does not start without its claim or its namespace.
+            // The holder is a claim or the namespace. If the change no longer applies it, that
+            // matters even to a Redis that needs no data, which cannot start without it.
             needs_data || new_object.is_none()
         };
 
@@ -209,6 +218,7 @@ fn loss_of_removal(
     place: Place,
 ) -> PredictedLoss {
     let ObjectRemoval { why, kept_by_versions, keep_annotation, .. } = removal;
+    // Some versions of the deployment tool keep the object, and others delete it.
     if let Some(versions) = kept_by_versions {
         let text =
             format!("{holder} has the data of {redis}, and stays only with {versions}: {why}.");
@@ -227,7 +237,8 @@ fn loss_of_removal(
     PredictedLoss::new(VOLUME_REPLACED, Severity::Untested, redis, place, text, &fix)
 }
 
-/// A release, and the cluster that it deploys to.
+/// A release, and the cluster that it deploys to. A release declares what a tool such as Flux or
+/// Argo CD installs; a HelmRelease is one.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ReleaseOnCluster {
     cluster: String,
@@ -250,21 +261,24 @@ fn releases_with_clusters(
 }
 
 /// Returns a release that leaves its cluster, if that release or a replacement arrives on another
-/// cluster.
+/// cluster. A release that is only renamed leaves and arrives on the same cluster, and so does not
+/// count.
 fn moved_to_another_cluster<'r>(
     old: &'r BTreeSet<ReleaseOnCluster>,
     new: &'r BTreeSet<ReleaseOnCluster>,
 ) -> Option<&'r String> {
-    let releases_by_left_cluster: BTreeMap<&String, &String> =
-        old.difference(new).map(|left| (&left.cluster, &left.release)).collect();
-    let reached_clusters: BTreeSet<&String> =
+    let departures_by_cluster: BTreeMap<&String, &String> =
+        old.difference(new).map(|departed| (&departed.cluster, &departed.release)).collect();
+    let clusters_with_arrivals: BTreeSet<&String> =
         new.difference(old).map(|arrived| &arrived.cluster).collect();
-    if reached_clusters.iter().all(|cluster| releases_by_left_cluster.contains_key(cluster)) {
+    let arrivals_only_replace =
+        clusters_with_arrivals.iter().all(|cluster| departures_by_cluster.contains_key(cluster));
+    if arrivals_only_replace {
         return None;
     }
 
-    let (_, release) = releases_by_left_cluster
+    let (_, release) = departures_by_cluster
         .into_iter()
-        .find(|(cluster, _)| !reached_clusters.contains(cluster))?;
+        .find(|(cluster, _)| !clusters_with_arrivals.contains(cluster))?;
     Some(release)
 }

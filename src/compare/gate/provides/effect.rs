@@ -48,21 +48,26 @@ fn not_restarted(
     }
     let new = pair.new.workload(key)?;
 
-    // A chart may change the template at each upgrade.
+    // A chart may render another pod template for an upgrade than for an installation, for example
+    // with the release's revision in it. The running pods get the one of the upgrade.
     let upgraded = pair.new.state.upgraded.as_ref().and_then(|set| set.get(key));
     let applied = upgraded.unwrap_or(new.object);
-    if old.object.at(old.template) != applied.at(new.template) {
+    let pod_template_changes = old.object.at(old.template) != applied.at(new.template);
+    if pod_template_changes {
+        // Kubernetes then replaces the pods, unless the update strategy says otherwise.
         return blocked_by_update_strategy(key, applied, new.object);
     }
+    // An annotation may ask a controller, Reloader or Wave, to restart the pods.
     if is_reloaded(new.object, changed_config_names) {
         return None;
     }
 
     let before = read_at_start(&pair.old, old, server_id);
     let after = read_at_start(&pair.new, new, server_id);
-    // If only one version defines a ConfigMap or Secret, its entries in the other are unknown.
-    let has_same_sources = pair.old.state.missing == pair.new.state.missing;
-    let name = first_difference(&before, &after, has_same_sources)?;
+    // `missing` lists the ConfigMaps, Secrets and other needed objects that no file defines. If a
+    // Secret leaves the files, its entries become unknown and must not count as removed.
+    let lacks_same_objects = pair.old.state.missing == pair.new.state.missing;
+    let name = first_difference(&before, &after, lacks_same_objects)?;
 
     let place = after.get(name).map_or(&server_id.place, |value| &value.place);
     let effect = if before.contains_key(name) {
@@ -74,7 +79,7 @@ fn not_restarted(
 }
 
 /// Returns a warning if a changed pod template replaces no pod. `applied` is the `workload` as an
-/// upgrade applies it.
+/// upgrade applies it, and decides the strategy. `workload` only supplies the line for the warning.
 fn blocked_by_update_strategy(
     key: &ObjectKey,
     applied: &Object,
@@ -127,7 +132,9 @@ fn read_at_start(
 ) -> BTreeMap<String, StartupValue> {
     let mut values = BTreeMap::new();
     for container in workload.containers() {
-        if !container.init && container.pointer != server_id.pointer {
+        let is_server = container.pointer == server_id.pointer;
+        let is_sidecar = !is_server && !container.init;
+        if is_sidecar {
             continue;
         }
 
@@ -140,8 +147,11 @@ fn read_at_start(
 
         let command = format!("{} {}", container.json["command"], container.json["args"]);
         for file in view.index.mounted_files(&container) {
-            let is_other_script = file.path.ends_with(".sh") && !command.contains(&file.path);
-            if !is_other_script {
+            // A script that the command does not name, such as that of a probe, is read each time
+            // it runs. An edit of it needs no restart.
+            let is_script = file.path.ends_with(".sh");
+            let is_read_at_start = !is_script || command.contains(&file.path);
+            if is_read_at_start {
                 let content = without_comments(&file.content);
                 values.insert(file.path, StartupValue { content, place: file.place });
             }
@@ -159,16 +169,17 @@ fn without_comments(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Returns the first name whose content differs. A name that only one version has counts only if
-/// both have the same sources.
+/// Returns the first variable or file whose content differs. One that only one version has counts
+/// only with `lacks_same_objects`, which says that the files of both versions lack the same needed
+/// objects.
 fn first_difference<'v>(
     before: &'v BTreeMap<String, StartupValue>,
     after: &'v BTreeMap<String, StartupValue>,
-    has_same_sources: bool,
+    lacks_same_objects: bool,
 ) -> Option<&'v String> {
     after.keys().chain(before.keys()).find(|name| match (before.get(*name), after.get(*name)) {
         (Some(old), Some(new)) => old.content != new.content,
-        _ => has_same_sources,
+        _ => lacks_same_objects,
     })
 }
 
@@ -179,7 +190,9 @@ fn lost_restart_policy(
     new: &Redis,
 ) -> Option<PredictedLoss> {
     let old_service = pair.old.index.get(&old.server.id.workload)?;
-    if !old_service.is_of_compose() || old_service.missing_restart_policy().is_some() {
+    let had_restart_policy =
+        old_service.is_of_compose() && old_service.missing_restart_policy().is_none();
+    if !had_restart_policy {
         return None;
     }
 
@@ -199,6 +212,7 @@ fn lost_restart_policy(
 
 /// Returns a warning for each Flux variable that has no value only after the change.
 fn newly_unset_variables(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
+    // A variable belongs to no workload, so the warnings name the first Redis as their subject.
     let Some(redis) = pair.new.roles.redis.first() else { return Vec::new() };
     let key = &redis.server.id.workload;
     let unset_before = unset_variables(pair.old.state);

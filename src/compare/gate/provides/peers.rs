@@ -6,7 +6,8 @@ use crate::manifest::{json, network_policy::NAMESPACE_NAME, selector};
 use serde_json::{Map, Value, json};
 use std::{net::IpAddr, ops::RangeInclusive};
 
-/// How many combinations of labels to try for one peer. Beyond that, it counts as not covered.
+/// How many combinations of labels [`AdmittedSources::covers_pods`] tries. Then it gives up, and
+/// assumes that some pod is not admitted.
 const MAX_CASES: usize = 2_000;
 
 /// The sources that may connect to a port.
@@ -14,7 +15,9 @@ const MAX_CASES: usize = 2_000;
 pub(super) struct AdmittedSources {
     /// Whether every source is admitted.
     pub(super) admits_all: bool,
-    /// For each peer, its requirements on the labels of a pod and of its namespace.
+    /// For each peer that selects pods, its requirements on the labels of a pod and of its
+    /// namespace. A requirement is a match expression, such as
+    /// `{"key": "pod app", "operator": "In", "values": ["web"]}`.
     pods: Vec<Vec<Value>>,
     /// The `ipBlock` of each peer that has one.
     blocks: Vec<Value>,
@@ -53,11 +56,14 @@ impl AdmittedSources {
             && other.blocks.iter().all(|block| self.covers_block(block))
     }
 
-    /// Whether every pod that meets the `wanted` requirements is admitted.
+    /// Whether every pod that meets the `wanted` requirements is admitted. Several peers may be
+    /// needed for that: `tier In (web, api)` is covered by the peers `tier: web` and `tier: api`
+    /// together.
     ///
-    /// This searches for a counterexample by fixing the labels of a pod one at a time. A case is
-    /// the list of peers that the labels so far have not ruled out, each with its remaining
-    /// requirements.
+    /// This searches for a counterexample: a pod that is wanted and that no peer admits. It chooses
+    /// the labels of an imaginary pod one at a time, and tries each value that can make a
+    /// difference. A case stands for one such pod with some of its labels chosen. It lists the
+    /// peers that may still admit the pod, each with the requirements that are not checked yet.
     fn covers_pods(&self, wanted: &[Value]) -> bool {
         if self.pods.iter().any(|peer| peer == wanted) {
             return true;
@@ -67,15 +73,23 @@ impl AdmittedSources {
             self.pods.iter().map(|peer| peer.iter().collect()).collect();
         let mut cases = vec![all_peers];
         for _ in 0..MAX_CASES {
-            // If no case is left, there is no counterexample.
-            let Some(peers) = cases.pop() else { return true };
-            // If no peer is left, the pod is a counterexample.
-            let Some(shortest) = peers.iter().min_by_key(|peer| peer.len()) else { return false };
-            // A peer without remaining requirements admits the pod.
-            let Some(next_requirement) = shortest.first() else { continue };
+            let Some(peers) = cases.pop() else {
+                // Every case has ended with a peer that admits the pod.
+                return true;
+            };
+            let Some(shortest_peer) = peers.iter().min_by_key(|peer| peer.len()) else {
+                // The chosen labels rule out every peer, so this pod is a counterexample.
+                return false;
+            };
+            let Some(next_requirement) = shortest_peer.first() else {
+                // The pod meets all requirements of this peer, whatever its other labels are.
+                continue;
+            };
 
+            // Split the case into one for each state of the next label.
             let key = json::text(next_requirement, "/key");
-            for label in distinct_labels(key, peers.iter().flatten().copied().chain(wanted)) {
+            let all_requirements = peers.iter().flatten().copied().chain(wanted);
+            for label in distinct_labels(key, all_requirements) {
                 let is_wanted_pod = remaining_requirements(wanted.iter(), key, &label).is_some();
                 if !is_wanted_pod {
                     continue;
@@ -91,6 +105,7 @@ impl AdmittedSources {
 
     /// Whether every address of the `wanted` IP block is admitted.
     fn covers_block(&self, wanted: &Value) -> bool {
+        // A CIDR that cannot be parsed is covered only by an identical block.
         if address_range(&wanted["cidr"]).is_none() {
             return self.blocks.contains(wanted);
         }
@@ -130,7 +145,8 @@ fn requirement(scope: &str, key: &str, operator: &str, values: &Value) -> Value 
 }
 
 /// Returns every state of one label that the requirements can tell apart: absent, each value that
-/// they name, and any other value.
+/// they name, and any other value. Each state is a map of labels, which is empty or has only this
+/// `key`.
 fn distinct_labels<'v>(
     key: &str,
     requirements: impl Iterator<Item = &'v Value>,

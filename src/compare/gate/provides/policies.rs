@@ -1,8 +1,8 @@
 //! Finds the changes of network policies that may shut clients out of a Redis.
 //!
 //! Each becomes a [`PredictedLoss`]: a finding of `gate` that comes from the files alone, without a
-//! run. A plugin policy is a custom resource of a network plugin. No run enforces those, so a
-//! change that depends on one stays untested.
+//! run. A plugin policy is a custom resource of a network plugin, such as a CiliumNetworkPolicy. No
+//! run enforces those, so a change that depends on one stays untested.
 
 use super::{peers::AdmittedSources, routes::ComparedRedis, view::DeploymentView};
 use crate::{
@@ -42,7 +42,8 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     let fewer_or_other = if before.covers(&after) { "fewer" } else { "other" };
 
     if let Some(plugin_policy) = pod.plugin_policy(&view.index, Direction::Ingress) {
-        // In this case, no run tests the clients in the repository either.
+        // The plugin policy may admit the clients that the NetworkPolicies shut out. No run can
+        // show that, not even for the clients in the repository.
         let text = format!(
             "{key} admits {fewer_or_other} clients than before, and {}.",
             plugin_policy_message(plugin_policy)
@@ -69,16 +70,17 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
 fn changed_plugin_policy(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     let before = plugin_policies(&redis.pair.old, redis.old);
     let after = plugin_policies(&redis.pair.new, redis.new);
+    // If no policy of either kind restricts Redis after the change, no client is shut out.
     if after.is_empty() && admitted_sources(&redis.pair.new, redis.new)?.admits_all {
         return None;
     }
 
-    let policy = *after
-        .iter()
-        .chain(&before)
-        .find(|policy| !has_rules_of(&before, policy) || !has_rules_of(&after, policy))?;
+    let is_in_both =
+        |policy: &Object| has_rules_of(&before, policy) && has_rules_of(&after, policy);
+    let policy = *after.iter().chain(&before).find(|policy| !is_in_both(policy))?;
     let text =
         format!("The policies that select Redis change, and {}.", plugin_policy_message(policy));
+    // A policy that the change removes has no line to point at.
     let place = has_rules_of(&after, policy).then(|| policy.place_of("/spec"));
     let fix = "Check that the policies admit each client, replica and Sentinel.";
     Some(redis.loss(Severity::Untested, place, text, fix))
@@ -121,7 +123,8 @@ fn plugin_policies<'s>(view: &DeploymentView<'s>, redis: &Redis) -> Vec<&'s Obje
         .collect()
 }
 
-/// Whether one of the `policies` has the same rules as this one.
+/// Whether one of the `policies` has the same rules as this one. Cilium takes rules under `spec`
+/// or, as a list, under `specs`.
 fn has_rules_of(policies: &[&Object], policy: &Object) -> bool {
     policies.iter().any(|other| {
         other.json["spec"] == policy.json["spec"] && other.json["specs"] == policy.json["specs"]
@@ -139,6 +142,7 @@ fn admitted_sources(view: &DeploymentView<'_>, redis: &Redis) -> Option<Admitted
     ports.extend(server.tls.as_ref().map(|tls| tls.port));
 
     let mut admitted = AdmittedSources::default();
+    // Kubernetes admits every source to a pod that no policy selects.
     admitted.admits_all = policies.is_empty();
     for rule in policies.iter().flat_map(|policy| json::list(&policy.json, "/spec/ingress")) {
         if !ports.iter().any(|port| pod.has_port_in(rule, *port)) {
@@ -146,6 +150,7 @@ fn admitted_sources(view: &DeploymentView<'_>, redis: &Redis) -> Option<Admitted
         }
 
         let peers = json::list(rule, "/from");
+        // A rule without `from` admits every source.
         admitted.admits_all |= peers.is_empty();
         for peer in peers {
             admitted.add(peer, workload.object.namespace());

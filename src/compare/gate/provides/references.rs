@@ -28,7 +28,8 @@ const POD_REFERENCES: [(&str, &str); 3] = [
 /// Resolves references within one version of a deployment.
 struct ReferenceResolver<'v> {
     view: &'v DeploymentView<'v>,
-    /// The objects that an operator makes, each with the custom resource that asks for it.
+    /// The Secrets that an operator makes, each with the custom resource that asks for it, such as
+    /// an ExternalSecret.
     generated_secrets: BTreeMap<ObjectKey, SecretGenerator>,
     /// The workloads that run Redis or Sentinel.
     servers: BTreeSet<&'v ObjectKey>,
@@ -55,8 +56,9 @@ impl<'v> ReferenceResolver<'v> {
         references
     }
 
-    /// Returns the object itself, or else the custom resource from which an operator makes it and
-    /// with which the operator deletes it.
+    /// Returns the manifest whose removal deletes this object. That is the object itself, or the
+    /// custom resource from which an operator makes it. Returns `None` if no file has either, or if
+    /// the operator keeps the Secret when its resource is deleted.
     fn provider(&self, key: &ObjectKey) -> Option<&'v Object> {
         if let Some(object) = self.view.index.get(key) {
             return Some(object);
@@ -72,7 +74,8 @@ impl<'v> ReferenceResolver<'v> {
         self.view.index.get(key).is_some() || self.generated_secrets.contains_key(key)
     }
 
-    /// Whether the manifests show if this TLS file exists.
+    /// Whether the manifests show if this TLS file exists: they define the Secret or ConfigMap that
+    /// should hold it, or an operator's resource lists the file.
     fn can_check_tls_file(&self, file: &TlsFile) -> bool {
         self.view.index.get(&file.holder).is_some()
             || self
@@ -121,15 +124,15 @@ struct RedisRelevance<'r> {
 impl<'r> RedisRelevance<'r> {
     fn new(old: &ReferenceResolver<'r>, new: &ReferenceResolver<'r>) -> Self {
         let mut used_by_servers = BTreeSet::new();
-        let mut settings = BTreeSet::new();
+        let mut connection_settings = BTreeSet::new();
         for version in [old, new] {
             for server in &version.servers {
                 used_by_servers.extend(version.references(server).into_iter().map(|used| used.to));
             }
             let connections = &version.view.state.applications.connections;
-            settings.extend(connections.iter().map(|connection| &*connection.setting));
+            connection_settings.extend(connections.iter().map(|connection| &*connection.setting));
         }
-        Self { base: old.view, used_by_servers, connection_settings: settings }
+        Self { base: old.view, used_by_servers, connection_settings }
     }
 
     /// Whether a server uses the referenced object too, or a name shows that the reference is about
@@ -143,6 +146,7 @@ impl<'r> RedisRelevance<'r> {
             return self.is_for_redis(entry) || self.is_for_redis(variable);
         }
 
+        // The workload takes the whole object, as with `envFrom`, so any of its keys may matter.
         let Some(object) = self.base.index.get(to) else { return false };
         object.entries().keys().any(|entry| self.is_for_redis(entry))
     }
@@ -166,7 +170,8 @@ pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let new = ReferenceResolver::new(&pair.new);
 
     let mut losses = broken_references(pair, &old, &new);
-    if !losses.iter().any(|loss| loss.stops_redis) {
+    let redis_may_start = !losses.iter().any(|loss| loss.stops_redis);
+    if redis_may_start {
         losses.extend(unproven_certificates(pair, &old, &new));
     }
     losses.extend(unstated_namespaces(pair));
@@ -180,6 +185,7 @@ fn broken_references<'v>(
     new: &ReferenceResolver<'v>,
 ) -> Vec<PredictedLoss> {
     let relevance = RedisRelevance::new(old, new);
+    // Check the servers and their clients, which a state lists as `running`.
     let running = pair.old.state.running.workloads().chain(pair.new.state.running.workloads());
     let mut workloads: BTreeSet<ObjectKey> =
         running.map(|workload| workload.object.key()).collect();
@@ -194,12 +200,7 @@ fn broken_references<'v>(
             let missing = match new.is_satisfied(&reference) {
                 Some(true) => None,
                 Some(false) => missing_key(old, new, workload, &reference),
-                // In the remaining cases, the new manifests lack the whole object.
-                None if is_made_elsewhere(pair, &reference.to) => None,
-                None if old.is_satisfied(&reference).is_some() => {
-                    removed_object(pair, old, &reference.to)
-                }
-                None => redirected_reference(old, new, workload, &reference.to),
+                None => missing_object(pair, old, new, workload, &reference),
             };
             let Some(MissingReference { severity, description, fix }) = missing else { continue };
 
@@ -212,11 +213,32 @@ fn broken_references<'v>(
                 text,
                 fix,
             );
-            let stops_redis = severity > Severity::Warning && new.servers.contains(workload);
+            let is_more_than_warning = severity > Severity::Warning;
+            let stops_redis = is_more_than_warning && new.servers.contains(workload);
             losses.push(PredictedLoss { stops_redis, ..loss });
         }
     }
     losses
+}
+
+/// Checks a reference to an object that no manifest has after the change.
+fn missing_object(
+    pair: &DeploymentPair<'_>,
+    old: &ReferenceResolver<'_>,
+    new: &ReferenceResolver<'_>,
+    workload: &ObjectKey,
+    reference: &WorkloadReference,
+) -> Option<MissingReference> {
+    if is_made_elsewhere(pair, &reference.to) {
+        return None;
+    }
+
+    let base_had_object = old.is_satisfied(reference).is_some();
+    if base_had_object {
+        removed_object(pair, old, &reference.to)
+    } else {
+        redirected_reference(old, new, workload, &reference.to)
+    }
 }
 
 /// Checks a reference to a key that its object lacks after the change. Returns `None` if that is
@@ -234,8 +256,10 @@ fn missing_key(
         Some(true) => true,
         // The reference was broken in the base already.
         Some(false) if old.references(workload).iter().any(is_same) => false,
-        // For a server, a run shows whether the key is missing.
-        _ => !new.servers.contains(workload) && !may_gain_keys(new.view, to),
+        // The reference or its object is new. A server needs no prediction, because a run starts
+        // it and shows whether the key is missing.
+        _ if new.servers.contains(workload) => false,
+        _ => !may_gain_keys(new.view, to),
     };
     if !is_lost {
         return None;
@@ -249,7 +273,8 @@ fn missing_key(
     Some(MissingReference { severity: Severity::Error, description, fix })
 }
 
-/// Whether a controller may add keys to the object. Any annotation may ask for that.
+/// Whether a controller may add keys to the object in the cluster. Such controllers are set up by
+/// annotations, so any annotation counts. An object that only an operator makes may gain keys too.
 fn may_gain_keys(view: &DeploymentView<'_>, key: &ObjectKey) -> bool {
     let Some(object) = view.index.get(key) else { return true };
     !json::map(&object.json, "/metadata/annotations").is_empty()
@@ -270,13 +295,14 @@ fn is_made_elsewhere(pair: &DeploymentPair<'_>, key: &ObjectKey) -> bool {
         && objects.any(|object| may_make_secret(object, &key.name) && is_new_or_edited(object))
 }
 
-/// Whether the object is a custom resource of an unknown kind for Secrets, and mentions this name.
+/// Whether the object may make a Secret of this name. That is a guess for a custom resource that
+/// this program does not know: its kind has `Secret` in it, and one of its strings is the name.
 fn may_make_secret(object: &Object, name: &str) -> bool {
     let is_custom = !is_built_in(object.api_version());
-    if !is_custom
-        || !object.kind().contains("Secret")
-        || SecretGenerator::supports_kind(object.kind())
-    {
+    let is_unknown_secret_kind = is_custom
+        && object.kind().contains("Secret")
+        && !SecretGenerator::supports_kind(object.kind());
+    if !is_unknown_secret_kind {
         return false;
     }
 
@@ -286,7 +312,8 @@ fn may_make_secret(object: &Object, name: &str) -> bool {
 }
 
 /// Checks a new reference to an object that no file has. It counts if it replaces a reference to an
-/// object of the same kind that was in the files.
+/// object of the same kind that was in the files, as when a typo turns `redis-auth` into
+/// `redis-auht`.
 fn redirected_reference(
     old: &ReferenceResolver<'_>,
     new: &ReferenceResolver<'_>,
@@ -304,8 +331,10 @@ fn redirected_reference(
         .filter(|reference| reference.to.kind == key.kind && old.is_satisfied(reference).is_some())
         .find(|reference| new_references.iter().all(|kept| kept.to != reference.to))?;
 
-    // A Secret may leave the files on purpose, as with the `existingSecret` of a chart.
-    let severity = if key.kind == "Secret" && new.is_satisfied(replaced).is_none() {
+    // If the old Secret leaves the files too, that may be on purpose. A chart stops making its own
+    // Secret when it is given an `existingSecret`.
+    let replaced_object_is_gone = new.is_satisfied(replaced).is_none();
+    let severity = if key.kind == "Secret" && replaced_object_is_gone {
         Severity::Warning
     } else {
         Severity::Untested
@@ -332,6 +361,7 @@ fn removed_object(
         "Keep it. If something else creates it, accept this finding."
     };
 
+    // Some versions of the deployment tool keep the object, and others delete it.
     if let Some(versions) = removal.kept_by_versions {
         let description = format!("{key}, which stays only with {versions}: {}", removal.why);
         return Some(MissingReference { severity: Severity::Warning, description, fix });
@@ -402,9 +432,10 @@ fn unstated_namespaces(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
         let is_newly_assumed =
             object.is_needed_in_server_namespace() && assumed_before != Some(namespace);
         let was_stated = pair.old.index.get(&key).is_some_and(|old| !old.has_inferred_namespace());
-        let matters =
+        let matters_for_redis =
             object.is_needed_in_server_namespace() || pair.new.state.running.get(&key).is_some();
-        if is_newly_assumed || (was_stated && matters) {
+        let loses_stated_namespace = was_stated && matters_for_redis;
+        if is_newly_assumed || loses_stated_namespace {
             losses.push(unstated_namespace(object));
         }
     }

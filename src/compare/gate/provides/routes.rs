@@ -109,6 +109,7 @@ impl ComparedRedis<'_> {
     }
 
     /// Returns a loss for each route of the base that no longer leads to this Redis.
+    /// `routes_to_any_redis` are the routes of every Redis after the change.
     pub(super) fn lost_routes(&self, routes_to_any_redis: &[ServicePort]) -> Vec<PredictedLoss> {
         let old_routes = routes_to(&self.pair.old, self.old);
         let new_routes = routes_to(&self.pair.new, self.new);
@@ -137,7 +138,9 @@ impl ComparedRedis<'_> {
         self.data_left_behind(&format!("{} leads to another Redis", route.key), place)
     }
 
-    /// Returns a loss if the Service of a closed route selects no pod, or still has the port.
+    /// Returns a loss if the Service of a closed route still exists and looks misconfigured: it
+    /// selects no pod, or it still has the port, which no longer leads to Redis. Returns `None` if
+    /// the Service or its port is simply removed.
     fn broken_route(&self, route: &ServicePort) -> Option<PredictedLoss> {
         let ServicePort { key, port, .. } = route;
         let service = self.pair.new.index.get(key)?;
@@ -185,8 +188,10 @@ impl ComparedRedis<'_> {
             return self.loss(severity, Some(call.place.clone()), text, fix);
         }
 
-        let was_internal = self.pair.old.index.get(key).is_some_and(is_cluster_ip);
-        let is_main_route = !keeps_a_route || (was_internal && !route.headless);
+        // If the files show no client at all, the clients are elsewhere. They most likely use the
+        // ordinary ClusterIP Service, or this route if no other stays open.
+        let was_cluster_ip = self.pair.old.index.get(key).is_some_and(is_cluster_ip);
+        let is_main_route = !keeps_a_route || (was_cluster_ip && !route.headless);
         if is_main_route && self.has_no_client() && !self.is_reached_by_command() {
             let text = format!("{removal}. {NO_CLIENT}");
             let fix =
@@ -225,7 +230,9 @@ impl ComparedRedis<'_> {
         losses
     }
 
-    /// Returns a client that has the address of this closed route in both versions.
+    /// Returns a client that has the address of this closed route in both versions, and cannot
+    /// connect after the change. Such a connection has lost its destination (`dial`), or has a
+    /// known `fault`.
     fn stranded_client(&self, route: &ServicePort) -> Option<&String> {
         let new_connections = &self.pair.new.state.applications.connections;
         for old in self.old_connections().filter(|old| uses_route(old, route)) {
@@ -243,8 +250,9 @@ impl ComparedRedis<'_> {
         None
     }
 
-    /// Returns a container command that still has the address of this closed route after the
-    /// change. A command that certainly connects is preferred.
+    /// Returns a container command, such as `redis-cli -h redis`, that still has the address of
+    /// this closed route after the change. A command that certainly connects is preferred to one
+    /// that only names the host.
     pub(super) fn stranded_command(&self, route: &ServicePort) -> Option<&HostCall> {
         let service = self.pair.new.index.get(&route.key);
         // An ExternalName Service is a DNS alias, so it works for every port.
@@ -252,6 +260,7 @@ impl ComparedRedis<'_> {
             return None;
         }
 
+        // If the Service is gone, every port is closed. Otherwise only that of the route is.
         let calls = self.pair.new.host_calls().iter().filter(|call| call.names_service(route));
         calls
             .filter(|call| service.is_none() || call.port == Some(route.port))
@@ -269,7 +278,7 @@ impl ComparedRedis<'_> {
             for route in new_routes.iter().filter(|route| call.names_service(route)) {
                 let has_port = match call.port {
                     Some(port) => port == route.port,
-                    // A command that does not show its port still uses one of the base.
+                    // Assume that a command that shows no port uses the same one as in the base.
                     None => old_routes.iter().any(|old| old.port == route.port),
                 };
                 if has_port {
@@ -281,7 +290,8 @@ impl ComparedRedis<'_> {
     }
 
     /// Returns how much it matters that clients no longer find the data of this Redis, or `None` if
-    /// it keeps no data for them.
+    /// it keeps no data for them. It matters more if the user has stated what the Redis is used for
+    /// than if that was guessed.
     pub(super) fn severity_of_abandoning_data(&self) -> Option<Severity> {
         let is_cache = self.usage.kind() == Some(Use::Cache)
             || self.pair.caches.contains(&self.old.server.id.workload);
@@ -336,7 +346,8 @@ fn is_cluster_ip(service: &Object) -> bool {
     matches!(json::text(&service.json, "/spec/type"), "" | "ClusterIP")
 }
 
-/// Returns the old type of a Service if the route loses its NodePort or LoadBalancer address.
+/// Returns the old type of a Service if the route loses its NodePort or LoadBalancer address. A
+/// NodePort that becomes a LoadBalancer loses nothing, because a LoadBalancer has node ports too.
 fn lost_external_address<'o>(
     old: &'o Object,
     new: &Object,
@@ -350,6 +361,7 @@ fn lost_external_address<'o>(
         .is_some_and(|new_type| new_type == old_type || new_type == "LoadBalancer");
     let keeps_node_port = match old.at(&format!("{}/nodePort", route.pointer)) {
         Some(number) => new.items_at("/spec/ports").any(|(_, port)| port["nodePort"] == *number),
+        // The base did not fix the number, so there is none to lose.
         None => true,
     };
     if keeps_type && keeps_node_port { None } else { Some(old_type) }

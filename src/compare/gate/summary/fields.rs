@@ -16,7 +16,8 @@ const NAME_FIELDS: [&str; 4] = ["name", "alert", "record", "mountPath"];
 pub(super) struct FieldEdit<'v> {
     /// The path that the summary shows, such as `spec.containers[redis].image`.
     pub(super) path: String,
-    /// The key of the field. For the `value` of a named item, it is the name of that item.
+    /// The key of the field, such as `image`. For a named list item and for its `value`, it is the
+    /// name of the item: `PORT` in `{name: PORT, value: "6379"}`.
     pub(super) name: &'v str,
     /// The JSON pointer in each version.
     pub(super) pointers: [String; 2],
@@ -30,8 +31,10 @@ impl<'v> FieldEdit<'v> {
         Self { values: [Some(old), Some(new)], ..Self::default() }.innermost_differences()
     }
 
-    /// Returns the old and the new key if the only edit of this list item is that one block
-    /// replaces another, such as `persistentVolumeClaim` and `emptyDir`.
+    /// Returns the old and the new key if the only edit of this list item is that one block (a
+    /// nested mapping) replaces another. For example, a volume loses its `persistentVolumeClaim`
+    /// and gains an `emptyDir`. The summary shows that as one edit, and not as a removal and an
+    /// addition.
     pub(super) fn replaced_block(&self) -> Option<[&'v str; 2]> {
         let is_list_item = self.path.ends_with(']');
         if !is_list_item {
@@ -108,6 +111,7 @@ impl<'v> FieldEdit<'v> {
         let name = values[Side::Base].or(values[Side::Change]).and_then(name_of);
         let label = name.map_or_else(|| any_position.to_string(), str::to_owned);
 
+        // A version that lacks the item borrows its position from the other version.
         let pointers = Side::BOTH.map(|side| {
             let position = positions[side].unwrap_or(any_position);
             format!("{}/{position}", self.pointers[side])
@@ -125,6 +129,7 @@ impl<'v> FieldEdit<'v> {
 #[derive(Clone, Copy)]
 enum ItemMatch {
     Equal,
+    /// Both items have the same name, or neither has one.
     SameName,
     /// The item was renamed in a list whose length stays the same.
     SamePosition,
@@ -143,16 +148,18 @@ impl ItemMatch {
 /// Returns the old and the new position of each item: first the old items in their order, then the
 /// added ones.
 fn match_items(old: &[Value], new: &[Value]) -> Vec<[Option<usize>; 2]> {
-    let mut unmatched: Vec<usize> = (0..new.len()).collect();
+    let mut unmatched_new: Vec<usize> = (0..new.len()).collect();
     let mut new_positions: Vec<Option<usize>> = vec![None; old.len()];
+
+    // The strongest reason goes first, and each weaker one pairs only the items that are left.
     for reason in [ItemMatch::Equal, ItemMatch::SameName, ItemMatch::SamePosition] {
         for (old_index, new_position) in new_positions.iter_mut().enumerate() {
             if new_position.is_some() {
                 continue;
             }
             let is_match = |new_index: &usize| reason.holds(old, old_index, new, *new_index);
-            if let Some(position) = unmatched.iter().position(is_match) {
-                *new_position = Some(unmatched.remove(position));
+            if let Some(position) = unmatched_new.iter().position(is_match) {
+                *new_position = Some(unmatched_new.remove(position));
             }
         }
     }
@@ -161,7 +168,7 @@ fn match_items(old: &[Value], new: &[Value]) -> Vec<[Option<usize>; 2]> {
         .into_iter()
         .enumerate()
         .map(|(index, new_position)| [Some(index), new_position]);
-    let added_items = unmatched.into_iter().map(|index| [None, Some(index)]);
+    let added_items = unmatched_new.into_iter().map(|index| [None, Some(index)]);
     old_items.chain(added_items).collect()
 }
 

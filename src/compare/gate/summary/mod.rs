@@ -39,7 +39,8 @@ struct SummaryLine {
     subjects: Vec<String>,
     files: Vec<String>,
     deployments: Vec<String>,
-    /// Whether the edit was found in a system, and in no plain deployment.
+    /// Whether the edit was found in a system, and in no plain deployment. The first set with the
+    /// edit decides this, which is why plain deployments are added first.
     is_of_system: bool,
 }
 
@@ -50,7 +51,7 @@ pub(super) fn summarise(sides: &[ComparedSide<'_>; 2], sets: &[ComparedSet]) -> 
         return Vec::new();
     }
 
-    // Plain deployments come first, systems last.
+    // Plain deployments come first, so that an edit which a system has too is listed under them.
     sets.sort_by_key(|set| set.has_guarantees());
     let redactor = redactor_for(sides, &sets);
     let mut lines = Vec::new();
@@ -63,8 +64,9 @@ pub(super) fn summarise(sides: &[ComparedSide<'_>; 2], sets: &[ComparedSet]) -> 
         }
     }
 
-    // Only a system shows the edits of clients. Such an edit explains why its deployments differ,
-    // so the vague line is not needed.
+    // A plain deployment compares only the objects that Redis needs. If only a client is edited,
+    // it gets the vague `SAME_OBJECTS_TEXT`. A system compares all objects and names that edit,
+    // so the vague line is then not needed.
     if lines.iter().any(|line| line.is_of_system) {
         lines.retain(|line| line.edit.text != SAME_OBJECTS_TEXT);
     }
@@ -92,15 +94,20 @@ fn redactor_for(sides: &[ComparedSide<'_>; 2], sets: &[&ComparedSet]) -> Redacto
     redactor
 }
 
+/// Returns the edits of one set. A plain deployment always gets at least one, because its versions
+/// are known to differ.
 fn edits_of_set(set: &ComparedSet, redactor: &Redactor) -> Vec<ObjectEdit> {
+    // Only the set of a system has `rules`, the Gherkin Rules of its guarantees.
+    let is_system = set.rules.is_some();
     let edits = match &set.states {
         [Some(old), Some(new)] => {
             let old_objects = objects_to_compare(old, new);
             let new_objects = objects_to_compare(new, old);
             objects::edits(old_objects, new_objects, &new.redis_workloads, redactor)
         }
-        // Only a system has `rules`. A change may declare a system without editing its manifests.
-        _ if set.rules.is_some() => Vec::new(),
+        // A system that only one version declares is no added or removed Redis: the change may
+        // declare it for manifests that were there before.
+        _ if is_system => Vec::new(),
         // A gap is a part that cannot be rendered or run. Without one, the Redis is really gone.
         [Some(old), None] if set.gaps[Side::Change].is_empty() => {
             edit_for_each_redis(old, "removed")
@@ -131,7 +138,7 @@ fn edit_for_each_redis(state: &DeploymentState, outcome: &str) -> Vec<ObjectEdit
 }
 
 /// Returns the objects of one version, `state`, that Redis needs in this version or in the `other`
-/// one.
+/// one. So a ConfigMap that Redis only stops mounting is not shown as removed.
 fn objects_to_compare(state: &DeploymentState, other: &DeploymentState) -> ManifestSet {
     // Guarantees may read any object.
     if state.has_guarantees {
@@ -158,12 +165,14 @@ fn is_changed(sides: &[ComparedSide<'_>; 2], file: &Path) -> bool {
 }
 
 /// Returns the file to name for an edit. If only one file has changed, such as the values of a
-/// chart, it is that one. Otherwise it is the changed file that has the edited field.
+/// chart, it is that one. Otherwise it is the changed file that has the edited field, preferably
+/// after the change.
 fn edited_file(
     sides: &[ComparedSide<'_>; 2],
     edit: &ObjectEdit,
     changed_files: &[&PathBuf],
 ) -> Option<PathBuf> {
+    // An edit without an origin, such as "Deployment default/redis is added", names no file.
     if let [only] = changed_files
         && edit.origin.is_some()
     {
@@ -185,14 +194,12 @@ fn add_edit(
     file: Option<PathBuf>,
 ) {
     let subject = edit.subject.clone();
-    let position = lines.iter().position(|line| line.edit.is_same(&edit)).unwrap_or(lines.len());
-    if position == lines.len() {
-        lines.push(SummaryLine {
-            edit,
-            is_of_system: set.has_guarantees(),
-            ..SummaryLine::default()
-        });
-    }
+    let known_position = lines.iter().position(|line| line.edit.is_same(&edit));
+    let position = known_position.unwrap_or_else(|| {
+        let is_of_system = set.has_guarantees();
+        lines.push(SummaryLine { edit, is_of_system, ..SummaryLine::default() });
+        lines.len() - 1
+    });
 
     let line = &mut lines[position];
     push_if_absent(&mut line.subjects, subject);
@@ -209,8 +216,8 @@ fn add_edit(
 /// Returns the name of a set, followed by the `--set` arguments if it is a variant of a chart.
 fn name_with_switches(set: &ComparedSet) -> String {
     let mut name = set.name.clone();
-    for switch in set.states[Side::Change].iter().flat_map(|state| &state.set_arguments) {
-        name = format!("{name} --set={switch}");
+    for argument in set.states[Side::Change].iter().flat_map(|state| &state.set_arguments) {
+        name = format!("{name} --set={argument}");
     }
     name
 }
@@ -231,6 +238,7 @@ fn format_lines(lines: &[SummaryLine]) -> Vec<String> {
         remaining = others;
 
         let deployments = list_names(&first.deployments);
+        // In a group that is cut off, the last line counts the rest.
         let shown_count =
             if group.len() > MAX_LINES_PER_GROUP { MAX_LINES_PER_GROUP - 1 } else { group.len() };
         for line in &group[..shown_count] {

@@ -68,7 +68,8 @@ impl ObjectEdit {
     }
 }
 
-/// The sort key of an edit: edits of Redis workloads come first, labels and annotations last.
+/// The sort key of an edit. `false` sorts first, so edits of labels and annotations come last, and
+/// otherwise those of Redis workloads come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct EditRank {
     is_of_metadata: bool,
@@ -160,7 +161,8 @@ fn is_config_map_or_secret(kind: &str) -> bool {
 }
 
 /// Gives generated ConfigMaps and Secrets, and the references to them, the names that their authors
-/// wrote.
+/// wrote: `config-7g2m5h8k4t` becomes `config`. Otherwise an edit of the content would show as one
+/// removed and one added object.
 fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
     let mut taken_keys: BTreeSet<ObjectKey> = set.objects.iter().map(Object::key).collect();
     let mut written_names = BTreeMap::new();
@@ -168,11 +170,18 @@ fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
         let Some((stem, suffix)) = object.name().rsplit_once('-') else { continue };
         let is_hash = suffix.len() == HASH_LENGTH
             && suffix.chars().all(|letter| HASH_LETTERS.contains(letter));
-        if is_hash && taken_keys.insert(ObjectKey { name: stem.to_owned(), ..object.key() }) {
+        if !is_hash {
+            continue;
+        }
+
+        // The hash stays if another object has the short name already.
+        let is_stem_free = taken_keys.insert(ObjectKey { name: stem.to_owned(), ..object.key() });
+        if is_stem_free {
             written_names.insert(object.name().to_owned(), stem.to_owned());
         }
     }
 
+    // Replace those names in every string of every object.
     let mut pending: Vec<&mut Value> =
         set.objects.iter_mut().map(|object| &mut object.json).collect();
     while let Some(value) = pending.pop() {
@@ -201,15 +210,16 @@ fn subject_of(object: &Object, is_compose_project: bool) -> Option<String> {
     }
 }
 
-/// Returns the differences that an author made. An object that only one version has is one field
-/// without a path.
+/// Returns the differences that an author made. An object that only one version has is returned as
+/// one field with an empty path.
 ///
-/// `hides_checksums` leaves changed checksum annotations out. It is set if a ConfigMap or Secret is
-/// edited too, which explains them.
+/// Charts put a checksum of a ConfigMap or Secret into an annotation, so an edit of that object
+/// changes the annotation too. `hides_checksums` leaves such a changed value out.
 fn written_fields(objects: [Option<&Object>; 2], hides_checksums: bool) -> Vec<FieldEdit<'_>> {
     let mut fields = match objects {
         [Some(old), Some(new)] => FieldEdit::differing(&old.json, &new.json),
-        // The folder of a namespace is not always rendered.
+        // A Namespace may be declared in a folder that is rendered in only one version. So it is
+        // not reported as added or removed.
         [Some(only), None] | [None, Some(only)] if only.kind() == "Namespace" => Vec::new(),
         _ => vec![FieldEdit {
             values: objects.map(|object| Some(&object?.json)),
@@ -217,15 +227,18 @@ fn written_fields(objects: [Option<&Object>; 2], hides_checksums: bool) -> Vec<F
         }],
     };
 
-    // The volume that an image declares is generated for a Compose service. No author wrote it.
+    // This volume is generated for a Compose service that keeps its data in the container itself.
+    // No author wrote it.
     fields
         .retain(|field| !field.values.into_iter().flatten().any(|value| value == CONTAINER_LAYER));
     // This annotation holds the path of a bind-mounted file. A file that only moved is unchanged.
     fields.retain(|field| field.name != BOUND_PATH_ANNOTATION);
     if hides_checksums {
         fields.retain(|field| {
-            let is_added_or_removed = field.values.contains(&None);
-            !field.path.contains("annotations.checksum") || is_added_or_removed
+            let is_in_both_versions = !field.values.contains(&None);
+            let is_changed_checksum =
+                is_in_both_versions && field.path.contains("annotations.checksum");
+            !is_changed_checksum
         });
     }
     fields
@@ -244,14 +257,18 @@ fn describe(
         [_, None] => "is removed",
         _ => "differs",
     };
-    if field.path.is_empty() {
+    let is_whole_object = field.path.is_empty();
+    if is_whole_object {
         return vec![format!(" {verb}")];
     }
 
     let pointer = &field.pointers[Side::Change];
     let name = match compose_field(object, pointer) {
+        // Of a Compose service, only these fields are shown with their values.
         Some(name @ ("image" | "command" | "entrypoint")) => name.to_owned(),
         Some(name) => return vec![format!(": {name} changed")],
+        // The path of a generated field is not in the Compose file, so it is not shown. An entry
+        // under `/data/` is the content of a mounted file, and is described below.
         None if is_compose_project && !pointer.starts_with("/data/") => {
             return vec![" is changed".into()];
         }
@@ -302,7 +319,8 @@ fn may_be_secret(object: &Object, field: &FieldEdit<'_>) -> bool {
         return true;
     }
 
-    // Any variable may hold a secret, whatever its name is.
+    // Any environment variable may hold a secret, whatever its name is. An entry of a ConfigMap
+    // with a name like `REDIS_URL` counts as a variable. Only values like `yes` or `64mb` are safe.
     let is_upper_case_entry =
         pointer.starts_with("/data/") && !field.name.contains(char::is_lowercase);
     let is_variable = pointer.contains("/env") || is_upper_case_entry;
@@ -328,6 +346,7 @@ fn as_text(value: &Value) -> Option<String> {
             Some(words?.join(" "))
         }
         Value::Object(_) => None,
+        // An empty string gets here too, and is shown with its quotes.
         scalar => Some(scalar.to_string()),
     }
 }
