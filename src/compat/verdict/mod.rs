@@ -1,7 +1,9 @@
 //! Keeps the released shapes of a scenario's result and of the types that hold one.
 //!
-//! The program itself uses the types of the same names in `verdicts`, here called `engine`, which
-//! may gain fields. These copies convert to those types and let them do the work.
+//! A new field in a public struct would break the code of users who build or destructure it. So the
+//! structs here never change. The program itself uses the types of the same names in `verdicts`,
+//! which this file imports as `engine`. Each method here converts to the engine's type and lets
+//! that do the work.
 
 pub mod change;
 pub mod survival;
@@ -25,6 +27,8 @@ macro_rules! scenario_result {
 
         impl From<engine::ScenarioResult> for ScenarioResult {
             fn from(result: engine::ScenarioResult) -> Self {
+                // The released type has no field `gap` (why the guarantee was not fully tested).
+                // `into_stored` turns the gap into a finding, and `from_stored` turns it back.
                 let stored = result.into_stored();
                 Self { $($field: stored.$field,)+ }
             }
@@ -34,6 +38,7 @@ macro_rules! scenario_result {
             fn from(result: ScenarioResult) -> Self {
                 Self::from_stored(Self {
                     $($field: result.$field,)+
+                    // The released type lacks these fields.
                     gap: None,
                     qualifiers: Vec::new(),
                     assumed: Vec::new(),
