@@ -81,7 +81,7 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) registries: RegistryConfig,
     /// The workloads that run beside Redis: `true` for all, or their names.
-    // Here an empty list means all.
+    // After parsing, `true` is `Some` with an empty list. `false` and `[]` are `None`.
     #[serde(default, rename = "run-applications", deserialize_with = "workloads")]
     #[schemars(with = "Workloads")]
     pub(crate) run_applications: Option<Vec<String>>,
@@ -107,6 +107,7 @@ pub(crate) struct Config {
     #[serde(skip)]
     pub(crate) folder: PathBuf,
     /// Where `folder` and the other paths begin.
+    // That is the current folder, or its counterpart in a copy of the repository.
     #[serde(skip)]
     pub(crate) root_of_paths: BaseFolder,
 }
@@ -139,7 +140,8 @@ enum Workloads {
     Named(Vec<String>),
 }
 
-/// Reads `run-applications`. `None` means no workloads, and an empty list means all.
+/// Reads `run-applications`. In the result, `None` means that no workload runs, and an empty list
+/// that all do. So the user's own empty list, `[]`, must become `None`.
 fn workloads<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<String>>, D::Error> {
@@ -302,12 +304,12 @@ impl Config {
 
     /// Returns the entry of `accept` that covers the finding with this id in this manifest file.
     pub(crate) fn acceptance(&self, id: &str, file: &Path) -> Option<&Acceptance> {
-        let is_below = |path: &PathBuf| {
+        let contains_file = |path: &PathBuf| {
             crate::manifest::normalize_path(file).starts_with(crate::manifest::normalize_path(path))
         };
         self.accept
             .iter()
-            .find(|entry| entry.finding == id && entry.path.as_ref().is_none_or(is_below))
+            .find(|entry| entry.finding == id && entry.path.as_ref().is_none_or(contains_file))
     }
 
     /// Returns how the applications use a Redis.
@@ -318,26 +320,27 @@ impl Config {
     }
 
     /// Returns the use (cache, queue or store) that `uses` gives a workload. If several keys name
-    /// the workload, the longest counts.
-    pub(crate) fn stated_use(&self, key: &ObjectKey) -> Option<Use> {
+    /// the workload, the longest counts: `shop/redis` wins over `redis`.
+    pub(crate) fn stated_use(&self, workload: &ObjectKey) -> Option<Use> {
         self.uses
             .iter()
-            .filter(|(name, _)| names_redis(name, key))
+            .filter(|(name, _)| names_redis(name, workload))
             .max_by_key(|(name, _)| name.len())
             .map(|(_, kind)| *kind)
     }
 
-    /// Changes `uses` so that it gives a workload this use.
-    pub(crate) fn restate_use(&mut self, key: &ObjectKey, kind: Option<Use>) {
-        if self.stated_use(key) != kind {
-            self.uses.retain(|name, _| !names_redis(name, key));
-            if let Some(kind) = kind {
-                self.uses.insert(format!("{}/{}", key.namespace, key.name), kind);
+    /// Changes `uses` so that it gives a workload this use, or no use for `None`.
+    pub(crate) fn restate_use(&mut self, workload: &ObjectKey, new_use: Option<Use>) {
+        if self.stated_use(workload) != new_use {
+            self.uses.retain(|name, _| !names_redis(name, workload));
+            if let Some(new_use) = new_use {
+                self.uses.insert(format!("{}/{}", workload.namespace, workload.name), new_use);
             }
         }
     }
 
-    /// The shortest `operator-failover` of the entries at or above one of these paths.
+    /// Returns the time that an operator may take to promote a replica, for the manifests at
+    /// `paths`. If several entries of `limits` cover these paths, the shortest time counts.
     pub(crate) fn operator_failover(&self, paths: &[&Path]) -> Option<Duration> {
         let mut timeouts = Vec::new();
         for (limited_path, limits) in &self.limits {
@@ -357,7 +360,8 @@ impl Config {
         path.starts_with(ancestor)
     }
 
-    /// The top of the Git repository that the file is in, or else its folder, as an absolute path.
+    /// Returns the top of the Git repository that the config file is in, as an absolute path.
+    /// Outside a repository, returns the folder of the config file.
     pub(crate) fn root(&self) -> PathBuf {
         let folder = self.root_of_paths.canonicalize(&self.folder);
         folder
@@ -368,25 +372,25 @@ impl Config {
     }
 
     /// Reads the named file, or else the one in the current folder. Without either, the
-    /// configuration is empty.
-    pub(crate) fn find(named: Option<&Path>, root: &BaseFolder) -> Result<Self, ConfigError> {
-        Self::find_with_unwritten_feature(named, None, root)
+    /// configuration is empty. Relative paths begin in `base`.
+    pub(crate) fn find(named: Option<&Path>, base: &BaseFolder) -> Result<Self, ConfigError> {
+        Self::find_with_unwritten_feature(named, None, base)
     }
 
-    /// Like [`Self::find`], but the file may name `unwritten_feature`, a feature file that does not
-    /// exist yet.
+    /// Like [`Self::find`], but the config file may name `unwritten_feature`, a feature file that
+    /// does not exist yet. `init` needs this, because it is about to write that file.
     pub(crate) fn find_with_unwritten_feature(
         named: Option<&Path>,
         unwritten_feature: Option<&Path>,
-        root: &BaseFolder,
+        base: &BaseFolder,
     ) -> Result<Self, ConfigError> {
         let default_file = Path::new(FILE);
         match named {
-            Some(path) => Self::read_with_unwritten_feature(path, unwritten_feature, root),
-            None if default_file.under(root).exists() => {
-                Self::read_with_unwritten_feature(default_file, unwritten_feature, root)
+            Some(path) => Self::read_with_unwritten_feature(path, unwritten_feature, base),
+            None if default_file.under(base).exists() => {
+                Self::read_with_unwritten_feature(default_file, unwritten_feature, base)
             }
-            None => Ok(Self { root_of_paths: root.clone(), ..Self::default() }),
+            None => Ok(Self { root_of_paths: base.clone(), ..Self::default() }),
         }
     }
 
@@ -397,60 +401,62 @@ impl Config {
 
     /// Reads and checks a config file, and resolves its paths. `unwritten_feature` need not exist.
     fn read_with_unwritten_feature(
-        path: &Path,
+        config_file: &Path,
         unwritten_feature: Option<&Path>,
-        root: &BaseFolder,
+        base: &BaseFolder,
     ) -> Result<Self, ConfigError> {
-        let mut config = parse(&read_text(path, root)?, path)?;
-        let folder = path.parent().unwrap_or(Path::new(""));
+        let mut config = parse(&read_text(config_file, base)?, config_file)?;
+        let folder = config_file.parent().unwrap_or(Path::new(""));
 
         for (image, program) in &mut config.images {
-            // A bare name is looked up in PATH when it is started.
-            if program.components().count() > 1 {
-                *program = existing_path(folder, program, path, format!("images.{image}"), root)?;
+            // A bare name, such as `redis-server`, is looked up in PATH when the program starts.
+            let has_folder = program.components().count() > 1;
+            if has_folder {
+                let key = format!("images.{image}");
+                *program = existing_path(folder, program, config_file, key, base)?;
             }
         }
         for client in &mut config.clients {
-            client.resolve(folder, path, root)?;
+            client.resolve(folder, config_file, base)?;
         }
 
         for authority in &mut config.registries.authorities {
-            *authority =
-                existing_path(folder, authority, path, "registries.authorities".into(), root)?;
+            let key = "registries.authorities".into();
+            *authority = existing_path(folder, authority, config_file, key, base)?;
         }
-        config
-            .registries
-            .registries()
+        let client_settings = config.registries.registries();
+        client_settings
             .check()
-            .map_err(|cause| ConfigError::Registries { file: path.to_path_buf(), cause })?;
+            .map_err(|cause| ConfigError::Registries { file: config_file.to_path_buf(), cause })?;
 
-        config.systems.resolve(folder, path, unwritten_feature, root)?;
+        config.systems.resolve(folder, config_file, unwritten_feature, base)?;
+        // The paths of `limits` are the keys of the map, so it must be rebuilt.
         for (manifests, limits) in std::mem::take(&mut config.limits) {
-            let manifests = existing_path(folder, &manifests, path, "limits".into(), root)?;
+            let manifests = existing_path(folder, &manifests, config_file, "limits".into(), base)?;
             config.limits.insert(manifests, limits);
         }
 
-        Ok(Self { folder: folder.to_owned(), root_of_paths: root.clone(), ..config })
+        Ok(Self { folder: folder.to_owned(), root_of_paths: base.clone(), ..config })
     }
 }
 
-/// Whether a key of `uses` names this workload. The key is also tried in Kubernetes spelling,
-/// because a Compose service may have capitals, `_` and `.` in its name.
-fn names_redis(name: &str, key: &ObjectKey) -> bool {
-    [name, &name.replace(['_', '.'], "-").to_lowercase()]
-        .iter()
-        .any(|name| login::names_workload(name, &key.kind, &key.namespace, &key.name))
+/// Whether `name`, a key of `uses`, names this workload. A Compose service such as `Job_Queue`
+/// becomes the workload `job-queue`, so the name is also tried in that Kubernetes spelling.
+fn names_redis(name: &str, workload: &ObjectKey) -> bool {
+    [name, &name.replace(['_', '.'], "-").to_lowercase()].iter().any(|name| {
+        login::names_workload(name, &workload.kind, &workload.namespace, &workload.name)
+    })
 }
 
-fn read_text(path: &Path, root: &BaseFolder) -> Result<String, ConfigError> {
+fn read_text(path: &Path, base: &BaseFolder) -> Result<String, ConfigError> {
     let unreadable = |cause| ConfigError::Unreadable { path: path.to_path_buf(), cause };
-    let length = fs::metadata(path.under(root)).map_err(unreadable)?.len();
+    let length = fs::metadata(path.under(base)).map_err(unreadable)?.len();
     if length > MAX_FILE_SIZE {
         return Err(unreadable(io::Error::other(format!(
             "it has {length} bytes; at most {MAX_FILE_SIZE} are read"
         ))));
     }
-    fs::read_to_string(path.under(root)).map_err(unreadable)
+    fs::read_to_string(path.under(base)).map_err(unreadable)
 }
 
 fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
@@ -478,16 +484,17 @@ fn invalid_file(error: &serde_saphyr::Error, path: &Path) -> ConfigError {
     ConfigError::Invalid { place, problem: problem.trim_start_matches("error: ").to_owned() }
 }
 
-/// Joins `path` to `folder` and checks that it exists. The error names `config_file` and `key`.
+/// Joins `path` to `config_folder` and checks that it exists. The error names `config_file` and
+/// `key`.
 fn existing_path(
-    folder: &Path,
+    config_folder: &Path,
     path: &Path,
     config_file: &Path,
     key: String,
-    root: &BaseFolder,
+    base: &BaseFolder,
 ) -> Result<PathBuf, ConfigError> {
-    let path = folder.join(path);
-    if path.under(root).exists() {
+    let path = config_folder.join(path);
+    if path.under(base).exists() {
         Ok(path)
     } else {
         Err(ConfigError::Missing { file: config_file.to_path_buf(), key, path })

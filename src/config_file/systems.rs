@@ -22,12 +22,13 @@ use std::{
 /// The entries below `systems`, split into maps by the name of the system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Systems {
-    /// The systems with their own features. If one lists several Compose files, `manifests` is the
-    /// last of them.
+    /// The systems with their own features. [`SystemPaths`] has room for one path of manifests, so
+    /// it gets the last one of a list. `sources` has them all.
     pub(crate) own: BTreeMap<String, SystemPaths>,
     /// The systems that have manifests and no features, each with its line in the config file.
     built_in: BTreeMap<String, Place>,
-    /// The manifests of the systems in `own` and in `built_in`.
+    /// The manifests of each system in `own` and in `built_in`, with their Helm values and other
+    /// arguments.
     pub(crate) sources: BTreeMap<String, ManifestArguments>,
     /// The variants, by system and name. A variant without manifests uses those of its system.
     pub(crate) variants: BTreeMap<String, BTreeMap<String, ManifestArguments>>,
@@ -35,8 +36,10 @@ pub(crate) struct Systems {
     pub(crate) documents: BTreeMap<String, Vec<PathBuf>>,
     /// The only workloads that start beside Redis, for each system that names them.
     pub(crate) start: BTreeMap<String, Vec<String>>,
+    /// The guarantees that the key `exempt` excludes from testing.
     pub(crate) exemptions: Vec<Exemption>,
-    /// The features that `gate` runs in place of those of a built-in system.
+    /// The features that `gate` runs in place of those of a built-in system. The command line fills
+    /// this map; the config file has no key for it.
     pub(crate) features_of_base: BTreeMap<String, PathBuf>,
 }
 
@@ -64,7 +67,7 @@ pub(crate) struct ManifestArguments {
 enum Texts {
     One(String),
     Several(Vec<String>),
-    // A folder may be named `7.2`.
+    // YAML reads `manifests: 7.2` as a number, although it names a folder.
     #[schemars(skip)]
     Number(serde_json::Number),
 }
@@ -79,14 +82,18 @@ fn items_or<T: Clone + From<String>>(value: Option<&Texts>, default: &[T]) -> Ve
     }
 }
 
-/// Reads a list. If all its items are commented out, it counts as empty and not as left out.
+/// Reads the list of `start`. YAML reads a list whose items are all commented out as null. That
+/// must count as empty, so that no workload starts. If it counted as a missing key, all would
+/// start.
 fn empty_if_null<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<String>>, D::Error> {
     Ok(Some(items_or(Option::<Texts>::deserialize(deserializer)?.as_ref(), &[])))
 }
 
-/// Adds the keys of a [`ManifestArguments`] to a struct. With `#[serde(flatten)]` an error would lose its line.
+/// Defines a struct that has the given fields and also the keys of [`ManifestArguments`]. Systems
+/// and variants share these keys. `#[serde(flatten)]` would do the same, but its errors have no
+/// line number.
 macro_rules! with_source {
     ($(#[$about:meta])* struct $name:ident { $($fields:tt)* }) => {
         #[derive(Deserialize, JsonSchema)]
@@ -183,7 +190,7 @@ impl Systems {
         name: String,
         entry: Spanned<Entry>,
     ) -> Result<(), E> {
-        let Spanned { value: entry, referenced, .. } = entry;
+        let Spanned { value: entry, referenced: position, .. } = entry;
         let source = entry.source(&ManifestArguments::default());
         let mut variants = BTreeMap::new();
         for (variant_name, variant) in &entry.variants {
@@ -191,19 +198,20 @@ impl Systems {
         }
         let documents: Vec<PathBuf> = items_or(entry.documents.as_ref(), &[]);
 
-        // Only an entry with nothing but `documents` or `exempt` needs no manifests.
-        let has_annotations = !documents.is_empty() || entry.exempt.is_some();
-        let has_no_own_keys =
-            source == ManifestArguments::default() && variants.is_empty() && entry.start.is_none();
+        let has_documents_or_exemptions = !documents.is_empty() || entry.exempt.is_some();
+        let has_keys_about_manifests =
+            source != ManifestArguments::default() || !variants.is_empty() || entry.start.is_some();
         match (entry.features, source.manifests.last().cloned()) {
             (Some(features), Some(manifests)) => {
                 self.own.insert(name.clone(), SystemPaths { features, manifests });
             }
             (None, Some(_)) => {
-                let location = Place { line: referenced.line(), ..Place::default() };
+                // The name of the file is not known here. `resolve` fills it in.
+                let location = Place { line: position.line(), ..Place::default() };
                 self.built_in.insert(name.clone(), location);
             }
-            (None, None) if has_annotations && has_no_own_keys => {}
+            // An entry that only adds `documents` or `exempt` to a system needs no manifests.
+            (None, None) if has_documents_or_exemptions && !has_keys_about_manifests => {}
             (_, None) => return Err(E::missing_field("manifests")),
         }
 
@@ -273,38 +281,40 @@ impl Systems {
     /// file `unwritten_feature` need not exist.
     pub(super) fn resolve(
         &mut self,
-        folder: &Path,
+        config_folder: &Path,
         config_file: &Path,
         unwritten_feature: Option<&Path>,
-        root: &BaseFolder,
+        base_folder: &BaseFolder,
     ) -> Result<(), ConfigError> {
         for (name, paths) in &mut self.own {
             if let Some(feature) = unwritten_feature
-                && normalize_path(&folder.join(&paths.features)) == normalize_path(feature)
+                && normalize_path(&config_folder.join(&paths.features)) == normalize_path(feature)
             {
                 paths.features = feature.to_path_buf();
             } else {
                 let key = format!("systems.{name}.features");
-                paths.features = existing_path(folder, &paths.features, config_file, key, root)?;
+                paths.features =
+                    existing_path(config_folder, &paths.features, config_file, key, base_folder)?;
             }
         }
         for place in self.built_in.values_mut() {
             place.file = config_file.to_owned().into();
         }
 
-        // The two maps have the same keys.
+        // The two maps are sorted and have the same keys, so `zip` pairs each system with its
+        // variants.
         for ((name, source), variants) in self.sources.iter_mut().zip(self.variants.values_mut()) {
-            source.resolve(folder, config_file, &format!("systems.{name}"), root)?;
+            source.resolve(config_folder, config_file, &format!("systems.{name}"), base_folder)?;
             if let Some(paths) = self.own.get_mut(name) {
                 paths.manifests = source.manifests.last().cloned().unwrap_or_default();
             }
             for (variant, source) in variants {
                 let key = format!("systems.{name}.variants.{variant}");
-                source.resolve(folder, config_file, &key, root)?;
+                source.resolve(config_folder, config_file, &key, base_folder)?;
             }
         }
         for document in self.documents.values_mut().flatten() {
-            *document = folder.join(&*document);
+            *document = config_folder.join(&*document);
         }
         self.exemptions.iter_mut().try_for_each(|exemption| exemption.resolve(config_file))
     }
@@ -319,30 +329,35 @@ impl ManifestArguments {
 
     fn resolve(
         &mut self,
-        folder: &Path,
+        config_folder: &Path,
         config_file: &Path,
         key: &str,
-        root: &BaseFolder,
+        base_folder: &BaseFolder,
     ) -> Result<(), ConfigError> {
         let has_version = self.version.is_some();
-        let is_remote = |path: &Path| {
-            !folder.join(path).under(root).exists()
-                && is_chart_reference(&path.to_string_lossy(), has_version, root)
+        // A chart such as `oci://…` or `REPO/CHART` is no file, and stays as it is written.
+        let is_remote_chart = |path: &Path| {
+            !config_folder.join(path).under(base_folder).exists()
+                && is_chart_reference(&path.to_string_lossy(), has_version, base_folder)
         };
         for (name, paths) in [
             ("manifests", &mut self.manifests),
             ("with", &mut self.with),
             ("values", &mut self.values),
         ] {
-            for path in paths.iter_mut().filter(|path| name != "manifests" || !is_remote(path)) {
-                *path = existing_path(folder, path, config_file, format!("{key}.{name}"), root)?;
+            for path in paths {
+                if name == "manifests" && is_remote_chart(path) {
+                    continue;
+                }
+                let full_key = format!("{key}.{name}");
+                *path = existing_path(config_folder, path, config_file, full_key, base_folder)?;
             }
         }
 
         let invalid = |problem: String| {
             Err(ConfigError::Invalid { place: config_file.display().to_string(), problem })
         };
-        if let Some(problem) = mixed_manifests_problem(&self.manifests, "`with`", root) {
+        if let Some(problem) = mixed_manifests_problem(&self.manifests, "`with`", base_folder) {
             return invalid(format!("{key}.manifests: {problem}"));
         }
         // The message does not quote the entry, because it may hold a password.
@@ -360,13 +375,14 @@ impl ManifestArguments {
 pub(crate) fn mixed_manifests_problem(
     paths: &[PathBuf],
     with_option: &str,
-    root: &BaseFolder,
+    base_folder: &BaseFolder,
 ) -> Option<String> {
+    // A single path may be of any kind. In a list, all must be of the same kind as the first.
     let [first, _, ..] = paths else { return None };
-    let (kind, misfit) = if is_compose_file(first, root) {
-        ("Compose files", paths.iter().find(|path| !is_compose_file(path, root))?)
+    let (kind, misfit) = if is_compose_file(first, base_folder) {
+        ("Compose files", paths.iter().find(|path| !is_compose_file(path, base_folder))?)
     } else {
-        ("plain manifests", paths.iter().find(|path| plain_files(path, root).is_none())?)
+        ("plain manifests", paths.iter().find(|path| plain_files(path, base_folder).is_none())?)
     };
     Some(format!(
         "this list can only have {kind}, and {} is none; name one path, and the others under \
