@@ -52,7 +52,8 @@ pub(crate) enum Outdated {
 pub(crate) struct AppConnection {
     /// The workloads as reports name them: `Deployment shop/web`, or `service web`.
     pub(crate) clients: Vec<String>,
-    /// The clients whose only sign of using Redis is an env file that other programs have too.
+    /// The clients that may not use Redis at all. Each gets the address only from an env file that
+    /// other programs get too.
     pub(crate) doubtful: BTreeSet<String>,
     /// The key of the first client.
     pub(crate) workload: ObjectKey,
@@ -78,11 +79,12 @@ pub(crate) struct AppConnection {
     pub(crate) is_external: bool,
     /// Whether all clients only form the Redis Cluster, and use no data.
     pub(crate) is_cluster_setup: bool,
-    /// The env files, ConfigMaps or Secrets from which the container takes the setting along with
-    /// all others. `None` if the setting is written for this container alone.
+    /// Set if the container gets the setting only because it imports a whole env file, ConfigMap or
+    /// Secret. `None` if the setting is written for this container alone.
     pub(super) bundled: Option<BundledSetting>,
-    /// Whether the connection has a fault while the workload may not use Redis at all: the only
-    /// sign is an env file that the workload shares with a client.
+    /// Whether the fault matters only on the assumption that the workload uses Redis. For example,
+    /// a tool imports the ConfigMap of a web server, with its `REDIS_HOST`, and a NetworkPolicy
+    /// admits only the web server.
     pub(crate) is_assumed: bool,
     /// Set if the connection exists only between an upgrade and the next restart of that end.
     pub(crate) outdated: Option<Outdated>,
@@ -104,8 +106,9 @@ pub(crate) struct Dial {
     pub(crate) login: ClientLogin,
     /// Whether the client writes through this connection, because it has no other address for that.
     pub(crate) writes: bool,
-    /// The client's namespace and its [`policies::selector_matches`]. `None` unless NetworkPolicies
-    /// decide whether the connection works.
+    /// What a test pod must have in common with the client, so that NetworkPolicies treat both
+    /// alike: the namespace, and the result of [`policies::selector_matches`]. `None` unless
+    /// NetworkPolicies decide whether the connection works.
     pub(crate) pod: Option<(String, Vec<bool>)>,
 }
 
@@ -130,9 +133,12 @@ struct PortMatch<'s> {
     requested: Option<u16>,
     /// The default port for this kind of address.
     default: u16,
-    /// The best entrance at the requested port, or at any port if none is requested.
+    /// The entrance (a port of the Service) that the client arrives at. `None` if neither Redis, a
+    /// Sentinel nor a proxy answers at the requested port. If no port is requested, it is the one
+    /// that suits the address best.
     exact: Option<ServiceEntrance<'s>>,
-    /// The best entrance at any port.
+    /// The entrance that suits the address best, whatever port is requested. A message about a
+    /// wrong port suggests this one.
     nearest: Option<ServiceEntrance<'s>>,
 }
 
@@ -147,6 +153,7 @@ impl<'s> PortMatch<'s> {
         let requested = service.port.or(address.is_url.then_some(default));
 
         let mut entrances = service.entrances(set);
+        // `false` sorts first, so the entrance that differs least from the address comes first.
         entrances.sort_by_key(|entrance| {
             let has_other_role = entrance.is_sentinel() != address.has_sentinels;
             let has_other_tls = address.tls.is_some_and(|tls| tls != entrance.tls);
@@ -182,6 +189,7 @@ impl RouteToRedis<'_> {
                 master: configured.address.master.clone(),
                 login: sentinel_login(configured, login),
             },
+            // An entrance without a server belongs to a proxy.
             Some(ServiceEntrance { server: None, .. }) => Via::Proxy,
             _ if self.service.names_one_pod => Via::Pod,
             _ => Via::Service,
@@ -276,9 +284,11 @@ impl AppConnection {
         }
 
         if !services.is_empty() {
+            // Only the first Service is checked, so those that the client can reach come first.
             services.sort_by_key(|service| service.obstacle.is_some());
             return connection.with_services(network, client, configured, &services);
         }
+        // An address that neither leads to a Redis nor looks like one is for some other server.
         if !configured.is_redis {
             return None;
         }
@@ -297,15 +307,16 @@ impl AppConnection {
         let connection = Self::resolve(network, client, configured)
             .filter(|connection| connection.dial.is_some())?;
 
+        // A variable from a Secret that is not in the manifests may override a line of a file.
         let may_be_overridden = switch.is_in_file && client.has_hidden_settings;
-        let finality_source =
+        let not_overridden_source =
             FactSource::written_if(!may_be_overridden, "no other setting overrides this one");
         let fault = ConnectionFault {
             kind: ConnectionFaultKind::SwitchedOff,
             why: format!("{} switches it off", switch.name),
             place: switch.place.clone(),
-            // The less certain of the two sources is the greater.
-            source: switch.source.clone().max(finality_source),
+            // The fault needs both facts, and `max` picks the less certain source.
+            source: switch.source.clone().max(not_overridden_source),
         };
         Some(Self {
             dial: None,
@@ -358,11 +369,14 @@ impl AppConnection {
     ) -> Option<Self> {
         let workload = &client.container.workload;
         match destination {
+            // The client is a sidecar of Redis or Sentinel, so `localhost` is right.
             Destination::Loopback { .. } if network.servers.contains_key(&self.workload) => {
                 self.redis = workload_keys(&network.redis_behind(&self.workload));
                 self.unknown = Some("it stays inside its pod".into());
             }
+            // Another container of the pod may answer at `localhost`.
             Destination::Loopback { .. } if workload.containers().count() > 1 => return None,
+            // For example, a mounted file has `localhost`, and `REDIS_HOST` overrides it.
             Destination::Loopback { .. }
                 if configured.setting.is_in_file && may_be_unused_default(network, client) =>
             {
@@ -376,6 +390,7 @@ impl AppConnection {
                     source,
                 );
             }
+            // The service uses the host's network, so `localhost` is the machine that runs Docker.
             Destination::Loopback { .. } if workload.object.is_of_compose() => {
                 let source = FactSource::inferred("the host runs no Redis of its own");
                 self.report_fault(
@@ -389,6 +404,8 @@ impl AppConnection {
                 self.redis = workload_keys(network.redis_in(&namespace));
             }
             Destination::Unknown(why) => self.unknown = Some(why),
+            // The loopback that remains is that of a Kubernetes node, for a pod with `hostNetwork`.
+            // The caller never passes `Found`.
             Destination::External | Destination::Loopback { .. } | Destination::Found(_) => {
                 self.is_external = true;
             }
@@ -425,7 +442,8 @@ impl AppConnection {
         }
 
         let is_port_unknown = ports.exact.is_none() && !service.has_known_ports(network);
-        if is_port_unknown || network.servers.contains_key(&self.workload) {
+        let is_in_server_pod = network.servers.contains_key(&self.workload);
+        if is_port_unknown || is_in_server_pod {
             self.unknown = Some(
                 "the manifests do not show what answers at its port, or it is in the pod of Redis"
                     .into(),
@@ -439,6 +457,9 @@ impl AppConnection {
     }
 
     /// Checks the port, the network policies, the login, the database and the target of writes.
+    /// Each check records its fault, or its reason for doubt, in `self`. Their order matters,
+    /// because [`Self::add_fault`] prefers the first fault.
+    ///
     /// Returns the parameters with which a test tries the connection.
     fn check_route(
         &mut self,
@@ -460,6 +481,7 @@ impl AppConnection {
                 }
                 self.check_tls(entrance, tls);
             }
+            // The manifests do not show all ports, so a mismatch would prove nothing.
             Some(_) => {}
         }
 
@@ -509,7 +531,8 @@ impl AppConnection {
         let ports = &route.ports;
         let port = match (ports.requested, ports.exact) {
             (Some(port), _) => port,
-            // If the port is the fault, a run must try the wrong port, so as to show that fault.
+            // The address has no port, and the client is taken to find the right one. If it cannot
+            // (a port fault), the test dials the default port as the client would, and fails alike.
             (None, Some(entrance)) if !self.has_fault(ConnectionFaultKind::Port) => entrance.port,
             (None, _) => ports.default,
         };
@@ -585,7 +608,9 @@ impl AppConnection {
         let server = Workload::of(set.get(entrance.workload)?)?;
         let mut access = policies::access(set, client, &server, entrance.pod_port());
 
-        // A test pod with the client's labels would receive connections that are meant for Redis.
+        // To test policies, a run starts a pod with the client's labels. If the Service of Redis
+        // selects those labels too, that pod would receive connections that are meant for Redis. So
+        // the policies stay untested.
         let is_behind_service =
             service_selects(service, client) && service.namespace() == self.workload.namespace;
         if is_behind_service
@@ -690,11 +715,12 @@ fn last_database(redis: &Redis) -> Option<u32> {
     count.parse::<u32>().ok()?.checked_sub(1)
 }
 
-/// Whether an address in a mounted file may be a default that the client overrides or never uses.
+/// Whether `localhost` in a mounted file may be a default that the client overrides or never uses.
 fn may_be_unused_default(network: &RedisNetwork<'_>, client: &ClientContainer<'_>) -> bool {
     let object = client.container.workload.object;
     let has_redis_variable =
         client.settings.iter().any(|setting| !setting.is_in_file && setting.has_product_name());
     let may_be_overridden = has_redis_variable || client.has_hidden_settings || object.is_built();
+    // Only a Compose service can show that it uses Redis, by naming it in `depends_on`.
     may_be_overridden || network.dependencies(object).is_empty()
 }

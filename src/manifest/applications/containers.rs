@@ -39,8 +39,11 @@ struct WriteAddress {
 }
 
 impl ApplicationAnalysis {
-    /// Returns the connections of all containers that are not part of a Redis deployment. Also
-    /// records the workloads that only use Redis.
+    /// Returns the connections of all containers other than Redis, Sentinels, proxies and
+    /// exporters.
+    ///
+    /// Also fills `pure_clients` with the workloads that take no part in running or setting up
+    /// Redis. A test can leave those out.
     pub(super) fn read_workloads(
         &mut self,
         network: &RedisNetwork<'_>,
@@ -48,7 +51,7 @@ impl ApplicationAnalysis {
         proxies: &[Proxy],
     ) -> Vec<AppConnection> {
         let set = network.set;
-        let redis_parts: HashSet<_> = roles
+        let redis_containers: HashSet<_> = roles
             .servers()
             .map(|server| &server.id)
             .chain(proxies.iter().map(|proxy| &proxy.id))
@@ -60,18 +63,21 @@ impl ApplicationAnalysis {
         let mut doubtful_containers = Vec::new();
         for workload in set.manifests.workloads() {
             let key = workload.object.key();
-            let mut only_uses_redis = key.kind != "Job";
+            // Any Job may be there to set Redis up.
+            let mut is_pure_client = key.kind != "Job";
 
             for container in workload.containers().filter(|container| !container.init) {
-                if redis_parts.contains(&(&key, &container.pointer)) {
-                    only_uses_redis = false;
+                if redis_containers.contains(&(&key, &container.pointer)) {
+                    is_pure_client = false;
                     continue;
                 }
                 if may_set_redis_up(set, &container) {
-                    only_uses_redis = false;
+                    is_pure_client = false;
                 }
 
                 let client = ClientContainer::new(set, &container);
+                // A container is a doubtful client if it imports a whole env file, ConfigMap or
+                // Secret, and nothing else shows that it uses Redis.
                 let has_bundle = client.settings.iter().any(ContainerSetting::is_bundled);
                 if has_bundle && client.evidence(network) == ClientEvidence::Nothing {
                     doubtful_containers.push(container.clone());
@@ -80,7 +86,7 @@ impl ApplicationAnalysis {
                 }
             }
 
-            if only_uses_redis {
+            if is_pure_client {
                 self.pure_clients.insert(key);
             }
         }
@@ -112,6 +118,7 @@ impl ApplicationAnalysis {
         connections.extend(self.read_addresses(network, client, &addresses));
         connections.extend(connections_without_value(client));
 
+        // A worker may have the address in its code, and still show that Redis holds a queue.
         let has_no_address = connections.iter().all(|connection| connection.address.is_empty());
         if has_no_address && let Some((redis, purpose)) = client.implied_queue(network) {
             self.purpose_hints.entry(redis).or_default().push(vec![purpose]);
@@ -134,8 +141,9 @@ impl ApplicationAnalysis {
     ) -> Vec<AppConnection> {
         let resolved = resolve_addresses(network, client, addresses);
         let write_addresses = write_addresses(&resolved);
-        // The stem is the part of a setting's name before `host` or `url`.
-        let working_name_prefixes: Vec<&[String]> = resolved
+        // The stem is the part of a setting's name before `host` or `url`. For example,
+        // `REDIS_HOST` and `REDIS_URL` have the same stem.
+        let working_stems: Vec<&[String]> = resolved
             .iter()
             .filter(|address| address.connection.fault.is_none())
             .map(|address| address.configured.stem)
@@ -145,6 +153,8 @@ impl ApplicationAnalysis {
         for ResolvedAddress { configured, mut connection } in resolved {
             self.record_passwords(configured);
 
+            // With `redis://:${PASSWORD}@redis` and `PASSWORD` unset, a fault may come from the
+            // missing value alone.
             let object = client.container.workload.object;
             if object.has_incomplete_variable(&configured.setting.name)
                 && connection.fault.is_some()
@@ -154,12 +164,16 @@ impl ApplicationAnalysis {
                 connection.unknown = Some("a variable in its value is not set".into());
             }
 
-            // With two addresses of one Redis, either may be for reading.
+            // A client with two addresses of one Redis may write to one and read from the other.
+            // The manifests do not show which, so neither is blamed for writing to a replica.
             if count_write_addresses(&write_addresses, &connection.redis) > 1 {
                 assume_read_only(&mut connection);
             }
 
-            let has_working_sibling = working_name_prefixes.contains(&configured.stem);
+            // The fault is only a guess if the client may ignore this setting: a wrong `REDIS_HOST`
+            // beside a working `REDIS_URL`, or a line of a file that an unseen variable may
+            // override.
+            let has_working_sibling = working_stems.contains(&configured.stem);
             let may_be_overridden = configured.setting.is_in_file && client.has_hidden_settings;
             if connection.fault.is_some() && (has_working_sibling || may_be_overridden) {
                 connection.sources.host =
@@ -169,7 +183,11 @@ impl ApplicationAnalysis {
             let runs_redis_image = client.container.image().is_official();
             if !runs_redis_image {
                 let purposes = client.uses(network, configured, addresses);
-                if !purposes.is_empty() || !configured.only_mentions_a_cache() {
+                // An empty list is a hint too: a client of unknown purpose keeps Redis from
+                // counting as an evident cache. A mere `wait-for-it page-cache:6379` must not have
+                // that effect.
+                let is_mere_mention = purposes.is_empty() && configured.only_mentions_a_cache();
+                if !is_mere_mention {
                     for redis in &connection.redis {
                         self.purpose_hints.entry(redis.clone()).or_default().push(purposes.clone());
                     }
@@ -185,7 +203,8 @@ impl ApplicationAnalysis {
         let settings = [configured.password, configured.sentinel_password].into_iter().flatten();
         let in_settings = settings.filter_map(|setting| setting.value.as_ref());
         for password in in_settings.chain(&configured.address.password) {
-            if !password.starts_with('$') {
+            let is_variable_reference = password.starts_with('$');
+            if !is_variable_reference {
                 self.passwords.insert(password.clone());
             }
         }
@@ -205,12 +224,17 @@ fn resolve_addresses<'a>(
         }
     }
 
-    // A file may have defaults that a variable overrides, and settings for other environments.
+    // A broken address in a mounted file may be a default that a variable overrides, or may be for
+    // another environment. So it is dropped if the container has an address outside its files, or
+    // one that works.
     let is_in_file = |address: &ResolvedAddress<'_>| address.configured.setting.is_in_file;
-    let has_variable = !resolved.iter().all(is_in_file);
+    let has_address_outside_files = !resolved.iter().all(is_in_file);
     let has_working_address = resolved.iter().any(|address| address.connection.fault.is_none());
-    if has_variable || has_working_address {
-        resolved.retain(|address| !is_in_file(address) || address.connection.fault.is_none());
+    if has_address_outside_files || has_working_address {
+        resolved.retain(|address| {
+            let is_broken_in_file = is_in_file(address) && address.connection.fault.is_some();
+            !is_broken_in_file
+        });
     }
     resolved
 }

@@ -29,10 +29,11 @@ struct BundledName {
 /// The programs that get one setting from one bundle.
 #[derive(Default)]
 struct SettingSharers {
+    /// Each program is identified by its Dockerfile, or else by its image without the tag.
     all: HashSet<String>,
     /// The programs whose connection by this setting works.
     working: HashSet<String>,
-    /// The programs for which something else shows that they use Redis.
+    /// The programs that show by other signs that they use Redis, such as being a queue worker.
     evident: HashSet<String>,
 }
 
@@ -78,25 +79,32 @@ fn sharers_by_setting(connections: &[AppConnection]) -> HashMap<BundledName, Set
 /// Compares one connection with the `groups` of programs that share its setting.
 fn weigh_bundled_connection(connection: &mut AppConnection, groups: &[&SettingSharers]) {
     let Some(bundled) = &connection.bundled else { return };
+    // A Compose service that depends on Redis is certainly a client.
     if bundled.evidence == ClientEvidence::Written {
         return;
     }
 
     let is_shared = groups.iter().any(|group| group.all.len() > 1);
-    let is_evident = groups.iter().any(|group| group.evident.contains(&bundled.program));
-    let is_working = groups.iter().any(|group| group.working.contains(&bundled.program));
-    if is_shared && !is_evident {
+    let this_program_is_evident =
+        groups.iter().any(|group| group.evident.contains(&bundled.program));
+    let this_program_works = groups.iter().any(|group| group.working.contains(&bundled.program));
+    if is_shared && !this_program_is_evident {
         connection.doubtful.extend(connection.clients.iter().cloned());
     }
 
-    let has_evident_user = groups.iter().any(|group| !group.evident.is_empty());
-    let has_working_user = groups.iter().any(|group| !group.working.is_empty());
-    let has_known_user = has_evident_user || has_working_user;
-    let is_meant_for_another = has_known_user && !is_evident && !is_working;
+    // For example, `web` and `tool` import one ConfigMap with `REDIS_HOST`, and a NetworkPolicy
+    // admits only `web`. The setting is then meant for `web`, and the fault of `tool` is only a
+    // guess.
+    let any_program_is_evident = groups.iter().any(|group| !group.evident.is_empty());
+    let any_program_works = groups.iter().any(|group| !group.working.is_empty());
+    let has_known_user = any_program_is_evident || any_program_works;
+    let is_known_user = this_program_is_evident || this_program_works;
+    let is_meant_for_another = has_known_user && !is_known_user;
 
     let has_fault = connection.fault.is_some();
+    // Reports show an assumed fault only as a hint.
     connection.is_assumed = has_fault && is_meant_for_another;
-    if has_fault && (is_meant_for_another || has_working_user) {
+    if has_fault && (is_meant_for_another || any_program_works) {
         connection.sources.host = FactSource::inferred(USES_SHARED_SETTING);
     }
 }
@@ -106,7 +114,7 @@ pub(super) fn weigh_against_other_clients(
     network: &RedisNetwork<'_>,
     connections: &mut Vec<AppConnection>,
 ) {
-    let reached: HashSet<ObjectKey> = connections
+    let reached_redis: HashSet<ObjectKey> = connections
         .iter()
         .filter(|connection| connection.dial.is_some())
         .flat_map(|connection| connection.redis.clone())
@@ -114,18 +122,21 @@ pub(super) fn weigh_against_other_clients(
 
     // A client that switches Redis off matters only if that Redis has no other client.
     connections.retain(|connection| {
-        let has_other_client = connection.redis.iter().any(|redis| reached.contains(redis));
-        !(connection.has_fault(ConnectionFaultKind::SwitchedOff) && has_other_client)
+        let has_other_client = connection.redis.iter().any(|redis| reached_redis.contains(redis));
+        let is_harmless =
+            connection.has_fault(ConnectionFaultKind::SwitchedOff) && has_other_client;
+        !is_harmless
     });
 
     let working_settings: HashSet<_> =
         connections.iter().filter(|connection| works(connection)).map(setting_identity).collect();
     for connection in connections {
+        // If the same line of the manifests works for another workload, this one may not use it.
         if connection.fault.is_some() && working_settings.contains(&setting_identity(connection)) {
             connection.sources.host = FactSource::inferred(USES_SHARED_SETTING);
         }
         if connection.has_fault(ConnectionFaultKind::Host) {
-            choose_intended_redis(network, connection, &reached);
+            choose_intended_redis(network, connection, &reached_redis);
         }
     }
 }
@@ -140,18 +151,22 @@ fn setting_identity(connection: &AppConnection) -> (String, Place) {
     (connection.setting.clone(), connection.place.clone())
 }
 
-/// Narrows a connection with a wrong host down to one Redis. A Redis that no client reaches is
-/// probably the intended one, and makes the fault certain.
+/// Chooses the one Redis that a connection with a wrong host is reported with. Until now,
+/// `connection.redis` has all candidates.
+///
+/// For example, a client names the host `sessions`, which does not exist. Other files might deploy
+/// that host, so the fault is a guess. But if a Redis here has no client at all, it is probably the
+/// intended one, and the fault becomes certain.
 fn choose_intended_redis(
     network: &RedisNetwork<'_>,
     connection: &mut AppConnection,
-    reached: &HashSet<ObjectKey>,
+    reached_redis: &HashSet<ObjectKey>,
 ) {
     let intended = connection
         .redis
         .iter()
         .flat_map(|key| network.redis_behind(key))
-        .find(|redis| lacks_its_client(network, redis, &connection.address, reached));
+        .find(|redis| lacks_its_client(network, redis, &connection.address, reached_redis));
     let Some(intended) = intended else {
         connection.redis.truncate(1);
         return;
@@ -170,19 +185,22 @@ fn lacks_its_client(
     network: &RedisNetwork<'_>,
     redis: &Redis,
     address: &str,
-    reached: &HashSet<ObjectKey>,
+    reached_redis: &HashSet<ObjectKey>,
 ) -> bool {
     let workload = &redis.server.id.workload;
-    if reached.contains(workload) {
+    if reached_redis.contains(workload) {
         return false;
     }
 
-    // A Redis without a Service may have its Service in other files.
+    // If the manifests have no Service for this Redis, other files may define one with the very
+    // name that the client uses. The missing client then proves nothing.
     let service_name = address.split(['.', ':']).next().unwrap_or_default();
     let has_service = !redis.server.services.is_empty()
         || network.set.named("Service", &workload.namespace, service_name).is_some();
 
-    // A replica has no clients of its own, but a workload with several pods may include the master.
-    let may_include_master = redis.server.replicas > Some(1) && reached.is_empty();
-    has_service && (!redis.replicates || may_include_master)
+    // It is normal for a replica to have no clients. But a replicating workload with several pods
+    // may include the master, unless clients already reach another Redis.
+    let may_include_master = redis.server.replicas > Some(1) && reached_redis.is_empty();
+    let should_have_client = !redis.replicates || may_include_master;
+    has_service && should_have_client
 }

@@ -32,8 +32,8 @@ pub(super) const SENTINEL_PORT: u16 = 26379;
 /// named after Redis or a similar server counts too.
 const SERVICE_CREATOR_KINDS: [&str; 2] = ["helm", "application"];
 
-/// The assumption behind reporting a missing host whose name resembles no Service of a Redis. It is
-/// dropped if no client reaches that Redis.
+/// The assumption under which a missing host is reported, if its name is no typo of a Redis's
+/// Service. `cross_check.rs` drops the assumption if it finds a Redis that no client reaches.
 pub(super) const HOST_NOT_DEPLOYED_ELSEWHERE: &str =
     "the application uses this host and no other files deploy it";
 
@@ -49,6 +49,7 @@ pub(super) enum Destination<'s> {
     },
     /// The workload's own pod, or the machine that it runs on.
     Loopback {
+        /// Whether it is the machine, because the workload uses the host's network.
         is_of_host: bool,
     },
     /// A host outside the manifests.
@@ -154,8 +155,8 @@ impl<'s> RedisNetwork<'s> {
         self.redis_by_namespace.get(namespace).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the Redis containers of a workload. If it has none, returns those that its Sentinels
-    /// may watch.
+    /// Returns the Redis containers of a workload. For a workload that only has Sentinels, returns
+    /// each Redis of its namespace that they may watch.
     pub(super) fn redis_behind(&self, workload: &ObjectKey) -> Vec<&'s Redis> {
         let in_namespace = self.redis_in(&workload.namespace);
         let in_workload: Vec<&Redis> = in_namespace
@@ -241,6 +242,7 @@ impl<'s> RedisNetwork<'s> {
 
         let host = self.written_host(host.trim_end_matches('.'), client.object).to_lowercase();
         let dialed_port = port.unwrap_or(REDIS_PORT);
+        // Docker's DNS answers only for a Compose service. Any other client is a Kubernetes pod.
         let mut destination = match self.compose_dns.resolve(&host, dialed_port, client.object) {
             Some(lookup) => {
                 self.resolve_in_docker(lookup, &host, dialed_port, client.object.namespace())
@@ -249,6 +251,7 @@ impl<'s> RedisNetwork<'s> {
         };
 
         if let Destination::Found(service) = &mut destination {
+            // The port is already set if Docker has translated a published port into a container's.
             service.port = service.port.or(port);
         }
         destination
@@ -280,6 +283,7 @@ impl<'s> RedisNetwork<'s> {
                     None => unknown_server(),
                 }
             }
+            // `localhost` does lead to Redis if the two containers share a network interface.
             DnsAnswer::Loopback { containers, is_of_host } => {
                 match self.best_service(containers, port) {
                     Some(service) if service.listens_at(self.set, port) => {
@@ -288,8 +292,8 @@ impl<'s> RedisNetwork<'s> {
                     _ => Destination::Loopback { is_of_host },
                 }
             }
-            DnsAnswer::Missing(absence_source) => {
-                self.no_such_service("service", host, namespace, absence_source)
+            DnsAnswer::Missing(absence_certainty) => {
+                self.no_such_service("service", host, namespace, absence_certainty)
             }
             DnsAnswer::External => Destination::External,
             DnsAnswer::Unknown(why) => Destination::Unknown(why.into()),
@@ -304,6 +308,7 @@ impl<'s> RedisNetwork<'s> {
                 usable.push(resolved);
             }
         }
+        // `false` sorts first, so this is the first Service that listens, or else the first of all.
         usable.into_iter().min_by_key(|service| !service.listens_at(self.set, port))
     }
 
@@ -320,29 +325,31 @@ impl<'s> RedisNetwork<'s> {
             return Destination::External;
         }
 
+        // With other DNS settings, a name may resolve although no Service has it.
         let has_other_dns = has_host_network
             || matches!(json::text(pod, "/dnsPolicy"), "None" | "Default")
             || !json::list(pod, "/dnsConfig/searches").is_empty();
-        let absence_source = FactSource::written_if(
+        let absence_certainty = FactSource::written_if(
             !has_other_dns,
             "the pod's own DNS settings do not resolve this name",
         );
-        self.resolve_in_cluster(host, client.object, absence_source)
+        self.resolve_in_cluster(host, client.object, absence_certainty)
     }
 
-    /// Resolves a host by the cluster's DNS. `absence_source` says how it is known that a name
-    /// without a Service does not resolve.
+    /// Resolves a host by the cluster's DNS. `absence_certainty` says how sure it is that a name
+    /// without a Service does not resolve. It is a guess if the pod has its own DNS settings.
     fn resolve_in_cluster(
         &self,
         host: &str,
         client: &Object,
-        absence_source: FactSource,
+        absence_certainty: FactSource,
     ) -> Destination<'s> {
         let short_host = strip_cluster_suffix(host);
         let has_cluster_suffix = short_host.is_some();
         let labels: Vec<&str> = short_host.unwrap_or(host).split('.').collect();
         let own_namespace = client.namespace();
 
+        // The forms are `SERVICE`, `POD.SERVICE`, `SERVICE.NAMESPACE` and `POD.SERVICE.NAMESPACE`.
         let (pod, name, mut namespace) = match labels[..] {
             [name] => (None, name, own_namespace),
             [pod, name] if !has_cluster_suffix && self.is_pod_name(pod, name, own_namespace) => {
@@ -353,7 +360,9 @@ impl<'s> RedisNetwork<'s> {
             _ => return Destination::External,
         };
 
-        // Manifests without a namespace may be applied to any namespace, also to the one named.
+        // Manifests without a namespace are read as being in `default`, but may be applied to any
+        // namespace. So `redis.shop.svc` may mean their own Service `redis`, although they have no
+        // workload in `shop`.
         let may_be_own_namespace = has_cluster_suffix
             && !self.namespaces.contains(namespace)
             && own_namespace == "default";
@@ -364,7 +373,7 @@ impl<'s> RedisNetwork<'s> {
         match self.set.named("Service", namespace, name) {
             Some(service) => self.follow_service(service, pod),
             None if self.namespaces.contains(namespace) => {
-                self.service_not_in_namespace(name, namespace, absence_source)
+                self.service_not_in_namespace(name, namespace, absence_certainty)
             }
             None => Destination::External,
         }
@@ -384,14 +393,17 @@ impl<'s> RedisNetwork<'s> {
         &self,
         name: &str,
         namespace: &str,
-        absence_source: FactSource,
+        absence_certainty: FactSource,
     ) -> Destination<'s> {
+        // For example, a HelmRelease `cache` may create the Service `cache-master`.
         let creator = self.service_creators.iter().find(|creator| name.contains(creator.name()));
         if let Some(creator) = creator {
             return Destination::Unknown(format!("{} may create its Service", creator.key()));
         }
 
         match self.server_services.get(name) {
+            // `default` may only mean that a manifest has no namespace. Both may end up in the same
+            // one.
             Some(elsewhere) if namespace == "default" || elsewhere.namespace == "default" => {
                 Destination::Unknown(format!(
                     "it depends on the namespace that {elsewhere} and its client are applied to"
@@ -403,10 +415,10 @@ impl<'s> RedisNetwork<'s> {
                     elsewhere.namespace
                 ),
                 namespace: elsewhere.namespace.clone(),
-                source: absence_source,
+                source: absence_certainty,
             },
             None if self.redis_in(namespace).is_empty() => Destination::External,
-            None => self.no_such_service("Service", name, namespace, absence_source),
+            None => self.no_such_service("Service", name, namespace, absence_certainty),
         }
     }
 
@@ -417,7 +429,7 @@ impl<'s> RedisNetwork<'s> {
         kind: &str,
         name: &str,
         namespace: &str,
-        absence_source: FactSource,
+        absence_certainty: FactSource,
     ) -> Destination<'s> {
         let services = self.redis_in(namespace).iter().flat_map(|redis| &redis.server.services);
         let known_names =
@@ -429,9 +441,12 @@ impl<'s> RedisNetwork<'s> {
         });
 
         let is_misspelled = nearest.is_some_and(|known_name| is_typo_of(known_name, name));
+        // A typo such as `redsi` is clearly meant for this Redis. An unrelated name such as
+        // `sessions` may be deployed by other files, so that fault is a guess. If the absence is
+        // itself a guess, no fault is reported.
         let source = if is_misspelled {
-            absence_source
-        } else if absence_source == FactSource::Written {
+            absence_certainty
+        } else if absence_certainty == FactSource::Written {
             FactSource::inferred(HOST_NOT_DEPLOYED_ELSEWHERE)
         } else {
             return Destination::Unknown(format!(
@@ -518,6 +533,8 @@ impl<'s> RedisNetwork<'s> {
 
     /// Returns the destination for a Service that exists and does not give the client a pod.
     fn broken_service(&self, service: &Object, why: String) -> Destination<'s> {
+        // The fault is certain only if the Service has the name of one that leads to Redis.
+        // Otherwise other files may deploy its pods.
         let has_name_of_server = self.server_services.contains_key(service.name());
         Destination::Missing {
             why,
@@ -530,6 +547,7 @@ impl<'s> RedisNetwork<'s> {
     fn server_has_known_ports(&self, server: &Server) -> bool {
         let key = &server.id.workload;
         let workload = self.set.get(key).and_then(Workload::of);
+        // A sidecar may forward other ports to Redis.
         let has_relay = workload.as_ref().is_some_and(has_relay_container);
         // If the image or a script decides how Redis starts, it may set other ports.
         let has_hidden_start =

@@ -87,6 +87,7 @@ pub(super) fn read(
     client: &ClientContainer<'_>,
     redis: &Redis,
 ) -> ConfiguredLogin {
+    // Such a script sends no password, and must not be blamed for that.
     if may_only_wait_for_port(configured) {
         return ConfiguredLogin::known(ClientLogin::TestCredentials);
     }
@@ -95,6 +96,8 @@ pub(super) fn read(
     let user = credential(address.user.as_deref(), configured.user, redis);
     let password = credential(address.password.as_deref(), configured.password, redis);
     let (Some(user), Some(password)) = (user, password) else {
+        // A client that reads the same Secret key as Redis has the right password, whatever it is.
+        // So the test may use its own, and no doubt is reported.
         if client.settings.iter().any(|setting| has_same_secret(setting, redis)) {
             return ConfiguredLogin::known(ClientLogin::TestCredentials);
         }
@@ -107,10 +110,10 @@ pub(super) fn read(
         return login_without_password(configured, client, redis);
     }
 
-    let matches_server_password = server_password(redis) == Some(password.as_str());
-    if !matches_server_password
-        && (password == STAND_IN_PASSWORD || has_stand_in_password(set, redis))
-    {
+    // The stand-in is the made-up value that a run gives every unset password. If either side has
+    // it, the two passwords may well be equal in production.
+    let differs_from_server = server_password(redis) != Some(password.as_str());
+    if differs_from_server && (password == STAND_IN_PASSWORD || has_stand_in_password(set, redis)) {
         return ConfiguredLogin::unknown(EITHER_PASSWORD_UNKNOWN);
     }
 
@@ -120,20 +123,25 @@ pub(super) fn read(
 }
 
 /// Whether an address may belong to a script that waits for the port, and so never logs in.
+/// Examples are the unnamed argument in `wait-for-it redis:6379`, and the variable `WAIT_HOSTS`.
 fn may_only_wait_for_port(configured: &ConfiguredAddress<'_>) -> bool {
     let is_bare_host = !configured.address.is_url && configured.address.password.is_none();
     let setting = configured.setting;
     is_bare_host && (setting.name.is_empty() || setting.has_word(&["wait"]))
 }
 
-/// Returns a user name or a password, from the address itself or else from a separate setting. It
-/// is empty if the client has none, and `None` if the manifests do not show it.
+/// Returns a user name or a password, from the address itself or else from a separate setting.
+///
+/// As in a client's own settings, an empty text means that it has none. `None` means that it has
+/// one whose value the manifests do not show.
 fn credential(
     in_address: Option<&str>,
     setting: Option<&ContainerSetting>,
     redis: &Redis,
 ) -> Option<String> {
     if let Some(text) = in_address {
+        // A text such as `${PASSWORD}` is filled in later. It is usable only if Redis has the very
+        // same text.
         let is_known = !is_placeholder(text) || server_password(redis) == Some(text);
         return is_known.then(|| text.to_owned());
     }
@@ -143,6 +151,8 @@ fn credential(
         // Laravel reads this word as no value.
         Some("null") => Some(String::new()),
         Some(value) => Some(value.to_owned()),
+        // A value from a Secret or ConfigMap is taken literally, even if it has a `$` and so looks
+        // like a placeholder.
         None if setting.holder.is_some() => setting.value.clone(),
         None => None,
     }
@@ -174,7 +184,8 @@ fn login_without_password(
         return ConfiguredLogin::unknown("it may be in a Secret or env file that is missing");
     }
 
-    // All unset passwords get the same stand-in, so it does not show which of them is for Redis.
+    // A setting can have Redis's password here only because both got the stand-in. An unset
+    // `DB_PASSWORD` gets it too, so the match does not show that the setting is for Redis.
     if settings.iter().any(|setting| has_same_value(setting, redis)) {
         return ConfiguredLogin::unknown(EITHER_PASSWORD_UNKNOWN);
     }
@@ -185,10 +196,11 @@ fn login_without_password(
 fn may_hold_password(setting: &ContainerSetting, password_words: &[&str], redis: &Redis) -> bool {
     let is_password = setting.has_word(password_words) || setting.name == "-a";
     let is_empty = matches!(setting.value.as_deref(), Some("" | "null"));
-    let is_for_redis = setting.has_product_name()
+    // A name of one word, such as `PASSWORD`, may be for any server.
+    let may_be_for_redis = setting.has_product_name()
         || setting.has_word(&["rediscli", "cache", "queue", "broker"])
         || setting.words.len() == 1;
-    if is_password && !is_empty && is_for_redis {
+    if is_password && !is_empty && may_be_for_redis {
         return true;
     }
 
@@ -212,8 +224,9 @@ fn server_password(redis: &Redis) -> Option<&str> {
     redis.password.as_ref()?.value.as_deref()
 }
 
-/// Finds the password of a Grafana data source. It is in a section below the address, and the next
-/// address begins another data source.
+/// Finds the password of a Grafana data source, whose `url` is followed by
+/// `secureJsonData.password`. All data sources of a file use the same names, so the search stops at
+/// the next `url`.
 fn password_of_data_source<'s>(
     address: &ContainerSetting,
     settings: &'s [ContainerSetting],
@@ -232,6 +245,8 @@ fn has_stand_in_password(set: &ObjectIndex<'_>, redis: &Redis) -> bool {
         return password == STAND_IN_PASSWORD || is_template;
     }
 
+    // The manifests show no password. It may come from a setting with an unknown value, in the
+    // Redis container or in an init container.
     let id = &redis.server.id;
     let Some(workload) = set.get(&id.workload).and_then(Workload::of) else { return false };
     workload
@@ -251,15 +266,16 @@ fn has_unknown_value(variable: &Variable) -> bool {
     }
 }
 
-/// Returns how it is known that a client has no password. A URL has a place for a password, so its
-/// absence means something. A bare host has no such place.
+/// Returns how certain it is that a client has no password. `redis://redis` has a place for a
+/// password, so its absence is written in the files. With only `REDIS_HOST=redis` it is a guess,
+/// and so it is if the client has its own code or files, which may hold the password.
 pub(super) fn source_of_missing_password(
     configured: &ConfiguredAddress<'_>,
     client: &ClientContainer<'_>,
 ) -> FactSource {
-    let is_complete = configured.address.is_url || configured.password.is_some();
+    let has_place_for_password = configured.address.is_url || configured.password.is_some();
     FactSource::written_if(
-        is_complete && !client.has_own_files(),
+        has_place_for_password && !client.has_own_files(),
         "the application has no password in its code or its files",
     )
 }
@@ -370,13 +386,17 @@ pub(super) fn fault(
         return Some(login_fault(why, setting, FactSource::Written));
     }
 
-    if user.is_some() && network.acl_user_creators().is_empty() {
+    // From here on, no `user` line defines the client's user.
+    let has_named_user = user.is_some();
+    if has_named_user && network.acl_user_creators().is_empty() {
         return Some(undefined_user_fault(configured, &users));
     }
+    // Neither check below applies with an ACL file: Redis may save a created user there, and it
+    // ignores `requirepass`.
     if redis.server.config.setting("aclfile").is_some() {
         return None;
     }
-    if user.is_some() {
+    if has_named_user {
         return lost_user_fault(network, configured, redis);
     }
     requirepass_fault(password, configured, redis)
@@ -388,6 +408,8 @@ fn undefined_user_fault(
     configured: &ConfiguredAddress<'_>,
     defined_users: &[Vec<String>],
 ) -> ConnectionFault {
+    // If Redis defines no users at all, the client may not really send the name, so the fault is a
+    // guess.
     let source = FactSource::written_if(
         !defined_users.is_empty(),
         "its library sends the user name and nothing else creates that user",

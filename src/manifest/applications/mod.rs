@@ -51,17 +51,21 @@ pub(crate) use workers::{RunApplications, Workers, likely_workers};
 pub(crate) struct ApplicationAnalysis {
     /// The distinct connections. Clients with equal connections share one entry.
     pub(crate) connections: Vec<AppConnection>,
-    /// The Compose names of the whole set, of which a run applies only a part.
+    /// The names that the user wrote in Compose files, by the Kubernetes names that replace them.
+    /// This covers the whole set, of which a run applies only a part.
     pub(crate) names: ComposeNames,
     /// For each Redis workload, the indices of its entries in `connections`.
     by_redis: HashMap<ObjectKey, Vec<usize>>,
-    /// For each Redis workload, one list of purposes per address that leads to it.
+    /// For each Redis workload, the signs of what its clients use it for. There is one inner list
+    /// for each address that leads to the Redis, and it is empty if nothing shows the use of that
+    /// address.
     purpose_hints: HashMap<ObjectKey, Vec<Vec<RedisPurpose>>>,
     /// The restore of each Redis workload that has one.
     restores: HashMap<ObjectKey, Restore>,
     /// The workloads that have an address of a Redis.
     clients: BTreeSet<ObjectKey>,
-    /// The workloads that only use Redis. Nothing that a test needs comes from their images.
+    /// The workloads that are nothing but clients of Redis. A test can leave them out, because
+    /// nothing that it needs comes from their images.
     pure_clients: HashSet<ObjectKey>,
     /// For each Redis workload, the namespaces, Services and policies that decide whether its
     /// connections work.
@@ -72,7 +76,7 @@ pub(crate) struct ApplicationAnalysis {
     unknown_policies: HashMap<String, String>,
     /// [`RedisUsage::undecided_links`] by namespace.
     undecided_links: HashMap<String, Vec<UndecidedLink>>,
-    /// The Redis workloads that belong to a Compose project for development.
+    /// The Redis workloads that seem to be meant for development, each with the sign of that.
     for_development: HashMap<ObjectKey, Development>,
 }
 
@@ -94,17 +98,22 @@ pub(crate) struct RedisUsage {
     /// The evidence that one client uses the Redis as a cache, whatever the others do.
     pub(crate) cache_evidence: Option<RedisPurpose>,
     pub(crate) restore: Option<Restore>,
-    /// Why the NetworkPolicies that isolate the Redis are not all that decides who can reach it.
+    /// A message about a network plugin's policy, such as Calico's, that applies to the Redis
+    /// beside standard NetworkPolicies. A run enforces only the standard ones, so it may block
+    /// traffic that production allows.
     pub(crate) unknown_policy: Option<String>,
-    /// The links into the namespace of the Redis that a network plugin's policy may block. They are
-    /// recorded here because the objects of a run lack those policies.
+    /// The links between servers that lead into the namespace of the Redis, and that a network
+    /// plugin's policy may block. They are recorded here because a run does not deploy such
+    /// policies, so it cannot find them later.
     pub(crate) undecided_links: Vec<UndecidedLink>,
-    /// Whether a finding that does not matter for the use is only a hint.
+    /// Whether findings that do not matter for the use are lowered to hints. For example, it does
+    /// not matter that a cache loses its data.
     pub(crate) hides_findings: bool,
-    /// The sign that this is a Redis for development. It is `None` also if the Redis only looks
-    /// like one, and a client or the user states its use.
+    /// The sign that this is a Redis for development, such as the name of its file. A weak sign
+    /// does not count if a client or the user states the use of the Redis.
     pub(crate) development: Option<Development>,
-    /// Whether the findings are only compared with others, so that their advice is not worked out.
+    /// Whether working out the advice for findings can be skipped, because they are only compared
+    /// with other findings and never shown.
     pub(crate) needs_no_advice: bool,
 }
 
@@ -126,7 +135,8 @@ impl RedisUsage {
             .is_some_and(|purpose| purpose.kind == Use::Cache && purpose.is_explicit())
     }
 
-    /// Whether a client or the user shows that the data of the Redis must be kept.
+    /// Whether the data of the Redis must be kept, because it is a queue or a store. The settings
+    /// of Redis itself, such as `appendonly yes`, do not count as evidence for that.
     pub(crate) fn needs_data(&self) -> bool {
         self.purpose.as_ref().is_some_and(|purpose| {
             purpose.kind != Use::Cache && purpose.origin != UseOrigin::Settings
@@ -141,13 +151,15 @@ impl ApplicationAnalysis {
     }
 
     /// Analyzes the applications of a set. The result is empty if the set has no Redis.
-    pub(crate) fn analyze(set: &ObjectIndex<'_>, roles: &Roles) -> Self {
+    pub(crate) fn analyze(index: &ObjectIndex<'_>, roles: &Roles) -> Self {
         let mut applications = Self::default();
         let Some(first_redis) = roles.redis.first() else { return applications };
-        let proxies = roles.proxies(set);
-        let network = RedisNetwork::new(set, roles, &proxies);
+        let proxies = roles.proxies(index);
+        let network = RedisNetwork::new(index, roles, &proxies);
 
+        // Reading also records passwords, purposes and pure clients in `applications`.
         let mut connections = applications.read_workloads(&network, roles, &proxies);
+        // Adjust how certain each connection and its fault are, by comparing it with the others.
         cross_check::weigh_bundled_settings(&mut connections);
         cross_check::weigh_against_other_clients(&network, &mut connections);
         applications.clients = connections
@@ -158,34 +170,35 @@ impl ApplicationAnalysis {
 
         let mut indices_by_hash = BTreeMap::new();
         for mut connection in connections {
-            // Connections are reported with a Redis, so each needs one.
+            // Reports list each connection under a Redis. One that leads to none, such as a
+            // misspelled host, goes under a Redis of its own namespace, or else under the first.
             if connection.redis.is_empty() {
                 let nearby = network.redis_in(&connection.workload.namespace).first().copied();
                 connection.redis.push(nearby.unwrap_or(first_redis).server.id.workload.clone());
             }
-            applications.add_connection(set, connection, &mut indices_by_hash);
+            applications.add_connection(index, connection, &mut indices_by_hash);
         }
 
         Self {
-            for_development: development_workloads(set.manifests),
-            unknown_policies: policies::partly_enforced_by_namespace(set, roles),
-            undecided_links: policies::undecided_links(set, roles),
-            restores: restores_by_redis(set, roles),
-            names: ComposeNames::for_set(set.manifests),
+            for_development: development_workloads(index.manifests),
+            unknown_policies: policies::partly_enforced_by_namespace(index, roles),
+            undecided_links: policies::undecided_links(index, roles),
+            restores: restores_by_redis(index, roles),
+            names: ComposeNames::for_set(index.manifests),
             ..applications
         }
     }
 
     /// Reads the connections of a set that has no Redis.
-    pub(crate) fn without_redis(set: &ObjectIndex<'_>) -> Self {
+    pub(crate) fn without_redis(index: &ObjectIndex<'_>) -> Self {
         let roles = Roles::default();
-        let network = RedisNetwork::new(set, &roles, &[]);
+        let network = RedisNetwork::new(index, &roles, &[]);
 
         let mut applications = Self::default();
-        for workload in set.manifests.workloads() {
+        for workload in index.manifests.workloads() {
             for container in workload.containers().filter(|container| !container.init) {
                 let connections =
-                    applications.read_container(&network, &ClientContainer::new(set, &container));
+                    applications.read_container(&network, &ClientContainer::new(index, &container));
                 applications.connections.extend(connections);
             }
         }
@@ -200,7 +213,9 @@ impl ApplicationAnalysis {
         indices_by_hash: &mut BTreeMap<u64, usize>,
     ) {
         let hash = hash_without_clients(&connection);
-        let index = *indices_by_hash.entry(hash).or_insert(self.connections.len());
+        // A connection with a new hash gets the next free index, at which there is no entry yet.
+        let next_index = self.connections.len();
+        let index = *indices_by_hash.entry(hash).or_insert(next_index);
         if let Some(equal) = self.connections.get_mut(index) {
             equal.clients.extend(connection.clients);
             equal.clients.dedup();
@@ -225,30 +240,31 @@ impl ApplicationAnalysis {
         indices.iter().map(|index| &self.connections[*index]).collect()
     }
 
-    /// Returns how the applications use one Redis. `stated` is the use that the config file gives
-    /// it. With `hides_findings`, a finding that does not matter for the use is only a hint.
+    /// Returns how the applications use one Redis. `stated_use` is the use that the config file
+    /// gives it. With `hides_findings`, a finding that does not matter for the use is only a hint.
     pub(crate) fn usage(
         &self,
         redis: &Redis,
-        stated: Option<Use>,
+        stated_use: Option<Use>,
         hides_findings: bool,
     ) -> RedisUsage {
         let key = &redis.server.id.workload;
         let hints = self.purpose_hints.get(key).map_or(&[][..], Vec::as_slice);
-        let purpose = match (stated, self.evident_cache(redis)) {
-            // The command `gate` may have stated this use in place of the config file. So the
-            // purpose keeps the evidence from the manifests.
-            (Some(Use::Cache), Some(evident)) => {
-                Some(RedisPurpose { origin: UseOrigin::Stated, ..evident.clone() })
+        let purpose = match (stated_use, self.evident_cache(redis)) {
+            // A stated use usually has the evidence "the config file says so". But the command
+            // `gate` may state a cache that is not in the config file. So if the manifests show a
+            // cache too, keep their evidence.
+            (Some(Use::Cache), Some(evidence)) => {
+                Some(RedisPurpose { origin: UseOrigin::Stated, ..evidence.clone() })
             }
             (Some(kind), _) => Some(RedisPurpose::stated(kind)),
             (None, _) => uses::infer(hints, redis),
         };
 
-        let is_written = purpose.as_ref().is_some_and(RedisPurpose::is_explicit);
-        let development = self.for_development.get(key).copied().filter(|development_sign| {
-            hides_findings && development_sign.outweighs(stated.is_some(), is_written)
-        });
+        let is_explicit = purpose.as_ref().is_some_and(RedisPurpose::is_explicit);
+        let development_sign = self.for_development.get(key).copied();
+        let development = development_sign
+            .filter(|sign| hides_findings && sign.outweighs(stated_use.is_some(), is_explicit));
 
         RedisUsage {
             development,
@@ -285,7 +301,7 @@ impl ApplicationAnalysis {
     /// there are none.
     pub(crate) fn describe_unrelated(&self, set: &ManifestSet, roles: &Roles) -> Option<String> {
         // Without a server, there is nothing to be related to.
-        roles.servers().next()?;
+        let _first_server = roles.servers().next()?;
 
         let index = ObjectIndex::new(set);
         let related: HashSet<ObjectKey> =
@@ -298,18 +314,19 @@ impl ApplicationAnalysis {
     /// whether those connections work.
     pub(crate) fn clients_of<'a>(
         &'a self,
-        set: &'a ObjectIndex<'a>,
+        index: &'a ObjectIndex<'a>,
         redis: &Redis,
     ) -> Vec<&'a Object> {
         let key = &redis.server.id.workload;
 
         let mut objects = Vec::new();
         for connection in self.connections_to(key) {
-            let Some(client) = set.get(&connection.workload).and_then(Workload::of) else {
+            let Some(client) = index.get(&connection.workload).and_then(Workload::of) else {
                 continue;
             };
-            // The Service of a Compose service records its networks.
-            objects.extend(set.selectors("Service", &client));
+            // Also take the Services in front of the client. For a client from a Compose file, its
+            // Service records which networks it is on.
+            objects.extend(index.selectors("Service", &client));
             objects.push(client.object);
         }
 
@@ -335,6 +352,7 @@ impl ApplicationAnalysis {
             .filter(|(key, _)| !present.contains(key))
             .map(|(_, object)| object.clone())
             .partition(|object| object.kind() == "Namespace");
+        // Insert the namespaces at the front.
         objects.splice(..0, namespaces);
         objects.extend(others);
     }
@@ -383,7 +401,8 @@ impl ApplicationAnalysis {
 
 /// Returns a hash that is equal for connections that differ only in their clients.
 fn hash_without_clients(connection: &AppConnection) -> u64 {
-    // Two spellings of an address are the same connection if they give the same dial.
+    // Two spellings of an address, such as `redis` and `redis.shop.svc`, are the same connection if
+    // they give the same dial. So the address counts only if there is no dial.
     let address = connection.dial.is_none().then_some(&connection.address);
     let fault = connection.fault.as_ref().map(|fault| (fault.kind, &fault.place, &fault.source));
     BuildHasherDefault::<DefaultHasher>::default().hash_one((
@@ -401,17 +420,20 @@ fn hash_without_clients(connection: &AppConnection) -> u64 {
 /// Adds the objects that a test needs to try a dial: the Service and, if NetworkPolicies decide,
 /// the client's namespace with its policies.
 fn add_objects_of_dial(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     dial: &Dial,
     objects: &mut BTreeMap<ObjectKey, Object>,
 ) {
-    if let Some(service) = set.get(&dial.service) {
+    if let Some(service) = index.get(&dial.service) {
         objects.entry(service.key()).or_insert_with(|| service.clone());
     }
 
+    // `dial.pod` describes the client's pod, and is set only if NetworkPolicies decide.
     let Some((namespace, _selector_matches)) = &dial.pod else { return };
-    let policies = set.of_kind("NetworkPolicy", namespace).iter().copied();
-    for object in policies.chain(set.named("Namespace", "", namespace)) {
+    let policies = index.of_kind("NetworkPolicy", namespace).iter().copied();
+    // A Namespace is itself in no namespace.
+    let namespace_object = index.named("Namespace", "", namespace);
+    for object in policies.chain(namespace_object) {
         objects.entry(object.key()).or_insert_with(|| object.clone());
     }
 
@@ -432,11 +454,11 @@ fn development_workloads(set: &ManifestSet) -> HashMap<ObjectKey, Development> {
         .collect()
 }
 
-fn restores_by_redis(set: &ObjectIndex<'_>, roles: &Roles) -> HashMap<ObjectKey, Restore> {
-    let mounts = restore::claim_mounts(set);
+fn restores_by_redis(index: &ObjectIndex<'_>, roles: &Roles) -> HashMap<ObjectKey, Restore> {
+    let mounts = restore::claim_mounts(index);
     let mut restores = HashMap::new();
     for redis in &roles.redis {
-        if let Some(restore) = restore::find(set, redis, &mounts) {
+        if let Some(restore) = restore::find(index, redis, &mounts) {
             restores.insert(redis.server.id.workload.clone(), restore);
         }
     }

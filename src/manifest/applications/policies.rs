@@ -21,8 +21,8 @@ use std::collections::{HashMap, HashSet};
 /// The distance from the client port of a Redis Cluster node to its default bus port.
 const BUS_PORT_OFFSET: u16 = 10_000;
 
-/// A network plugin's own policy that may block a connection: the files do not show that it admits
-/// the connection.
+/// A policy of a network plugin, such as a CiliumNetworkPolicy, that may block a connection. The
+/// manifests do not show whether it does.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PluginPolicy {
     /// The policy's kind and name.
@@ -39,7 +39,8 @@ impl PluginPolicy {
     }
 }
 
-/// Two servers that a network plugin's policy may keep apart. They may not need each other.
+/// A link from one Redis or Sentinel to another that a network plugin's policy may block. It is not
+/// known whether `from` really needs to reach `to`.
 #[derive(Clone, Debug)]
 pub(crate) struct UndecidedLink {
     pub(crate) from: ContainerId,
@@ -66,26 +67,28 @@ pub(super) enum PolicyAccess {
 /// Decides whether `client` may connect to `server`. `port` is a port of the server's pods, not of
 /// its Service.
 pub(super) fn access(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     client: &Workload<'_>,
     server: &Workload<'_>,
     port: u16,
 ) -> PolicyAccess {
-    let client_pod = PolicyPod::for_workload(set, client);
-    let server_pod = PolicyPod::for_workload(set, server);
+    let client_pod = PolicyPod::for_workload(index, client);
+    let server_pod = PolicyPod::for_workload(index, server);
 
-    let ingress = decide(set, Direction::Ingress, &client_pod, &server_pod, port);
+    let ingress = decide(index, Direction::Ingress, &client_pod, &server_pod, port);
     if let PolicyDecision::Denied(policy) = ingress {
         return ingress_blocked(policy, client, port);
     }
 
-    let egress_policies = client_pod.isolating_policies(set, Direction::Egress);
-    let lacks_dns = !may_allow_dns(&egress_policies) && !client_pod.may_get_dns_from_plugin(set);
-    if lacks_dns && let Some(policy) = egress_policies.first() {
+    // A client whose egress is restricted must still reach DNS, or it cannot look up Redis.
+    let egress_policies = client_pod.isolating_policies(index, Direction::Egress);
+    let may_reach_dns =
+        may_allow_dns(&egress_policies) || client_pod.may_get_dns_from_plugin(index);
+    if !may_reach_dns && let Some(policy) = egress_policies.first() {
         return egress_blocked(policy, "DNS server");
     }
 
-    let egress = decide(set, Direction::Egress, &client_pod, &server_pod, port);
+    let egress = decide(index, Direction::Egress, &client_pod, &server_pod, port);
     match (ingress, egress) {
         (_, PolicyDecision::Denied(policy)) => {
             egress_blocked(policy, &format!("Redis at port {port}"))
@@ -101,22 +104,27 @@ pub(super) fn access(
     }
 }
 
-/// Returns, by namespace, why a run may drop traffic between servers that production allows. That
-/// happens if both a standard policy and a plugin's policy apply, since a run enforces only the
-/// first.
+/// Returns a message for each namespace in which a run may block traffic between servers that
+/// production allows.
+///
+/// That happens if a standard policy isolates a server and a plugin's policy applies to it too. The
+/// plugin's policy may be the one that admits the replicas, but a run enforces only the standard
+/// one.
 pub(super) fn partly_enforced_by_namespace(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     roles: &Roles,
 ) -> HashMap<String, String> {
     let mut reasons = HashMap::new();
     for server in roles.servers() {
-        let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) else { continue };
-        let pod = PolicyPod::for_workload(set, &workload);
+        let Some(workload) = index.get(&server.id.workload).and_then(Workload::of) else {
+            continue;
+        };
+        let pod = PolicyPod::for_workload(index, &workload);
 
         let plugin_policy = Direction::BOTH
             .into_iter()
-            .filter(|direction| !pod.isolating_policies(set, *direction).is_empty())
-            .find_map(|direction| pod.plugin_policy(set, direction));
+            .filter(|direction| !pod.isolating_policies(index, *direction).is_empty())
+            .find_map(|direction| pod.plugin_policy(index, direction));
         if let Some(policy) = plugin_policy {
             reasons.insert(pod.namespace.to_owned(), plugin_policy_message(policy));
         }
@@ -127,11 +135,11 @@ pub(super) fn partly_enforced_by_namespace(
 /// Returns the links between servers that a plugin's policy may block, by the namespace that they
 /// lead into.
 pub(super) fn undecided_links(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     roles: &Roles,
 ) -> HashMap<String, Vec<UndecidedLink>> {
     let mut links: HashMap<String, Vec<UndecidedLink>> = HashMap::new();
-    if set.plugin_policies.is_empty() {
+    if index.plugin_policies.is_empty() {
         return links;
     }
 
@@ -140,9 +148,10 @@ pub(super) fn undecided_links(
         let namespace = &target.id.workload.namespace;
         let namespace_followers = followers.get(namespace.as_str()).into_iter().flatten().copied();
 
-        // The pods of one workload may connect to each other too.
+        // The pods of one workload may connect to each other too, so the target is always among
+        // its own peers, and exactly once.
         let peers = namespace_followers.filter(|follower| follower.id != target.id).chain([target]);
-        let undecided = peers.filter_map(|peer| undecided_link(set, peer, target));
+        let undecided = peers.filter_map(|peer| undecided_link(index, peer, target));
         links.entry(namespace.clone()).or_default().extend(undecided);
     }
     links
@@ -160,6 +169,8 @@ fn followers_by_namespace(roles: &Roles) -> HashMap<&str, Vec<&Server>> {
 
     let mut followers: HashMap<&str, Vec<&Server>> = HashMap::new();
     for server in replicas.chain(sentinels) {
+        // In `redis-0.redis.shop.svc`, the namespace is `shop`. Its position varies, so take every
+        // label after the first. Those that are no namespace are never looked up.
         let mut namespaces: HashSet<&str> =
             server.configured_masters().flat_map(|host| host.split('.').skip(1)).collect();
         namespaces.insert(&server.id.workload.namespace);
@@ -173,10 +184,12 @@ fn followers_by_namespace(roles: &Roles) -> HashMap<&str, Vec<&Server>> {
 /// Returns the port at which the nodes of a Redis Cluster talk to each other, or `None` if the
 /// server is no such node.
 fn bus_port(server: &Server) -> Option<u16> {
-    if !server.config.is_on("cluster-enabled", false) {
+    let is_on_by_default = false;
+    if !server.config.is_on("cluster-enabled", is_on_by_default) {
         return None;
     }
 
+    // `cluster-port 0` stands for the default port.
     let configured = server
         .config
         .value("cluster-port")
@@ -186,15 +199,16 @@ fn bus_port(server: &Server) -> Option<u16> {
     configured.or(client_port.checked_add(BUS_PORT_OFFSET))
 }
 
-fn undecided_link(set: &ObjectIndex<'_>, from: &Server, to: &Server) -> Option<UndecidedLink> {
-    let client = Workload::of(set.get(&from.id.workload)?)?;
-    let server = Workload::of(set.get(&to.id.workload)?)?;
+/// Returns the link if a plugin's policy may block it at the client port or the cluster bus port.
+fn undecided_link(index: &ObjectIndex<'_>, from: &Server, to: &Server) -> Option<UndecidedLink> {
+    let client = Workload::of(index.get(&from.id.workload)?)?;
+    let server = Workload::of(index.get(&to.id.workload)?)?;
 
     let (client_port, _tls) = to.entrance();
     let mut ports = vec![client_port];
     ports.extend(bus_port(to));
     let policy =
-        ports.into_iter().find_map(|port| blocking_plugin_policy(set, &client, &server, port))?;
+        ports.into_iter().find_map(|port| blocking_plugin_policy(index, &client, &server, port))?;
 
     let policy = PluginPolicy::new(policy);
     Some(UndecidedLink { from: from.id.clone(), to: to.id.clone(), policy })
@@ -247,8 +261,7 @@ fn nearest_selector<'p>(policy: &'p Object, client: &Workload<'_>) -> Option<Pee
 
 /// Explains why a policy does not admit a client.
 ///
-/// If the client lacks a label, the location is the kustomization that adds the label to the
-/// policy, or else the client's label with the wrong value. Otherwise the location is the policy.
+/// If a selector asks for a label that the client does not have, the message names that label.
 fn ingress_blocked(policy: &Object, client: &Workload<'_>, port: u16) -> PolicyAccess {
     let why = format!("NetworkPolicy {} does not admit its pods at port {port}", policy.name());
 
@@ -263,7 +276,12 @@ fn ingress_blocked(policy: &Object, client: &Workload<'_>, port: u16) -> PolicyA
     PolicyAccess::Blocked { why, place: policy.place_of("/spec/ingress") }
 }
 
-/// Finds the location to fix when the client does not match the label `key` of a selector.
+/// Returns the blocked access for a client that does not match the label `key` of a selector, with
+/// the location to fix. That is the first of these that exists:
+///
+/// 1. the kustomization that adds the label to the policy's selectors,
+/// 2. the client's label, if it only has the wrong value,
+/// 3. the policy's list of peers.
 fn missing_label(
     policy: &Object,
     client: &Workload<'_>,
@@ -288,14 +306,14 @@ fn missing_label(
 /// Returns, for each pod selector in the policies of the two workloads' namespaces, whether it
 /// selects the client. The policies treat clients with equal results alike.
 pub(super) fn selector_matches(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     client: &Workload<'_>,
     server: &Workload<'_>,
 ) -> Vec<bool> {
     let policies = [client, server]
         .into_iter()
-        .flat_map(|workload| set.of_kind("NetworkPolicy", workload.object.namespace()));
-    let pod = PolicyPod::for_workload(set, client);
+        .flat_map(|workload| index.of_kind("NetworkPolicy", workload.object.namespace()));
+    let pod = PolicyPod::for_workload(index, client);
 
     let mut matches = Vec::new();
     for spec in policies.map(|policy| &policy.json["spec"]) {

@@ -45,7 +45,7 @@ struct RestoreScript {
 }
 
 /// Lists the claims of the workloads that may restore a backup: those that run to completion, and
-/// Compose services. The claim of a StatefulSet's first pod is also listed without its ordinal.
+/// Compose services.
 pub(super) fn claim_mounts<'s>(index: &ObjectIndex<'s>) -> ClaimMounts<'s> {
     let mut mounts: ClaimMounts<'s> = HashMap::new();
     for workload in index.manifests.workloads() {
@@ -58,6 +58,8 @@ pub(super) fn claim_mounts<'s>(index: &ObjectIndex<'s>) -> ClaimMounts<'s> {
         let volumes_pointer = format!("{}/volumes", workload.pod_spec());
         for (_, volume) in workload.object.items_at(&volumes_pointer) {
             let claim = json::text(volume, "/persistentVolumeClaim/claimName");
+            // A Job that restores a StatefulSet mounts the claim of its first pod, such as
+            // `data-redis-0`. `find` looks that up as `data-redis`, so list both names.
             let mut names = vec![claim];
             names.extend(claim.strip_suffix("-0"));
 
@@ -79,8 +81,10 @@ pub(super) fn find(
 ) -> Option<Restore> {
     let key = &redis.server.id.workload;
     let workload = Workload::of(index.get(key)?)?;
+    // `data.mount` is the JSON pointer to the volume mount that holds the data directory.
     let data_volume = workload.object.str_at(&format!("{}/name", redis.data.mount))?;
 
+    // For Compose, only another service counts as a restore.
     if !workload.object.is_of_compose() {
         for container in workload.containers().filter(|container| container.init) {
             let title = format!("init container {}", container.name());
@@ -93,11 +97,13 @@ pub(super) fn find(
 
     let claim = match &redis.data.volume {
         Volume::Claim { name, .. } => name.clone(),
+        // The claims of a StatefulSet are named `TEMPLATE-STATEFULSET-ORDINAL`.
         Volume::Template { name } => format!("{name}-{}", key.name),
         _ => return None,
     };
     for mount in mounts.get(&(key.namespace.as_str(), claim.as_str()))? {
-        if mount.workload.object.key() == *key {
+        let is_redis_itself = mount.workload.object.key() == *key;
+        if is_redis_itself {
             continue;
         }
 
@@ -121,6 +127,8 @@ fn find_in_container(
     volume: &str,
     title: &str,
 ) -> Option<Restore> {
+    // The container may mount the volume elsewhere than Redis does. If Redis mounts it at `/data`
+    // and writes to `/data/db`, a container that mounts it at `/mnt` must write to `/mnt/db`.
     let (_, mount) = container.items("volumeMounts").find(|(_, mount)| mount["name"] == volume)?;
     let mount_path = json::text(mount, "/mountPath").trim_end_matches('/');
     let subdirectory = redis.data.dir.strip_prefix(&redis.data.mount_path)?;
@@ -128,6 +136,7 @@ fn find_in_container(
 
     let scripts = container_scripts(index, container)?;
     let variables = index.environment(container);
+    // Look for the default name too, because a restore may use it although Redis has another.
     let snapshot_names =
         [redis.server.config.value("dbfilename").unwrap_or("dump.rdb"), "dump.rdb"];
 
@@ -204,11 +213,13 @@ fn written_files(script: &str) -> impl Iterator<Item = String> {
 
 /// Returns the path that one shell command writes, if it is a copy or has an output option.
 fn written_file(command: &str) -> Option<String> {
+    // Make `>` a word of its own, also in `cat backup>dump.rdb`.
     let command = command.replace('>', " > ");
     let words: Vec<&str> =
         command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
 
-    // A `2` is left over from `2>`.
+    // The operands end at a redirection. In `cp a b 2>/dev/null`, the `2` has become a word of its
+    // own, and would be taken for the destination.
     let operands: Vec<&str> = words
         .iter()
         .copied()

@@ -21,7 +21,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 struct RunningWorkload<'n> {
     /// The workload in the new set.
     workload: Workload<'n>,
-    /// How it is known that its pods keep their old settings.
+    /// How certain it is that its pods keep their old settings.
     source: FactSource,
 }
 
@@ -62,6 +62,7 @@ pub(crate) fn is_reloaded(workload: &Object, changed: &BTreeSet<String>) -> bool
 }
 
 fn annotation_requests_restart(key: &str, value: &str, changed: &BTreeSet<String>) -> bool {
+    // Reloader's keys may have a prefix, as in `secret.reloader.stakater.com/reload`.
     match key.split_once("reloader.stakater.com/") {
         Some((_, "reload")) => {
             value.split(',').any(|name| changed.contains(name.trim()) || name.contains('*'))
@@ -92,7 +93,7 @@ fn running_workloads<'n>(
     let old_index = ObjectIndex::new(old);
     let new_index = ObjectIndex::new(new);
 
-    let mut running = HashMap::new();
+    let mut not_restarted = HashMap::new();
     for workload in new.workloads() {
         let Some(previous) = old_index.get(&workload.object.key()).and_then(Workload::of) else {
             continue;
@@ -101,18 +102,20 @@ fn running_workloads<'n>(
         let had_pods = keeps_running && previous.replicas() != Some(0);
         let has_new_template =
             previous.object.at(previous.template) != workload.object.at(workload.template);
-        if !had_pods || has_new_template || is_reloaded(workload.object, &changed) {
+        let gets_new_pods = !had_pods || has_new_template || is_reloaded(workload.object, &changed);
+        if gets_new_pods {
             continue;
         }
 
         let has_other_variables =
             variable_values(&old_index, &previous) != variable_values(&new_index, &workload);
-        // Changed variables are certain to be outdated. For changed files, that is an assumption.
+        // A running container never sees a changed variable. It does see a changed mounted file,
+        // so there we can only assume that the application does not read the file again.
         let source =
             FactSource::written_if(has_other_variables, "it reads its files only at its start");
-        running.insert(workload.object.report_name(), RunningWorkload { workload, source });
+        not_restarted.insert(workload.object.report_name(), RunningWorkload { workload, source });
     }
-    running
+    not_restarted
 }
 
 /// Whether the password of a Redis comes from a Secret or ConfigMap that is not in the manifests.
@@ -121,37 +124,45 @@ fn has_unknown_password(redis: &Redis) -> bool {
     password.value.is_none() && password.source.is_some()
 }
 
-/// Returns the connection of the clients that go on using the `old` connection, although the
-/// manifests give them other settings. Returns `None` if there are no such clients.
+/// Returns the connection of the clients that go on using `old_connection`, although the manifests
+/// give them other settings. Returns `None` if there are no such clients.
+///
+/// For example, an upgrade changes the password in a Secret, and the application is not restarted.
+/// It then sends the old password to the new Redis.
 fn outdated_client_connection(
-    old: &AppConnection,
+    old_connection: &AppConnection,
     new_connections_by_client: &HashMap<&String, Vec<DialedConnection<'_>>>,
-    running: &HashMap<String, RunningWorkload<'_>>,
+    not_restarted: &HashMap<String, RunningWorkload<'_>>,
 ) -> Option<AppConnection> {
-    let old_dial = old.working_dial()?;
+    let old_dial = old_connection.working_dial()?;
 
     let mut clients = Vec::new();
-    for client in &old.clients {
+    for client in &old_connection.clients {
         let Some(new_connections) = new_connections_by_client.get(client) else { continue };
         let has_changed = new_connections.iter().all(|new| !new.dial.has_settings_of(old_dial));
-        if has_changed && running.contains_key(client) {
+        if has_changed && not_restarted.contains_key(client) {
             clients.push(client.clone());
         }
     }
 
-    // The client with the most certain source stands for all of them.
-    clients.sort_by_key(|client| &running[client].source);
+    // Sources sort from certain to assumed. The most certain client stands for all of them.
+    clients.sort_by_key(|client| &not_restarted[client].source);
     let first_client = clients.first()?;
-    let RunningWorkload { workload, source } = &running[first_client];
+    let RunningWorkload { workload, source: client_source } = &not_restarted[first_client];
 
-    // The successor is preferably a connection to the same Redis, and then one by the same setting.
+    // Find the new connection that replaces the old one. Prefer one to the same Redis, and then one
+    // from the same setting, such as `REDIS_URL`. `false` sorts first.
     let successor = *new_connections_by_client[first_client].iter().min_by_key(|new| {
-        (new.connection.redis != old.redis, new.connection.setting != old.setting)
+        (
+            new.connection.redis != old_connection.redis,
+            new.connection.setting != old_connection.setting,
+        )
     })?;
 
-    let mut sources = old.sources.clone();
+    let mut sources = old_connection.sources.clone();
     // `max` picks the less certain of the two sources.
-    sources.host = sources.host.max(source.clone());
+    sources.host = sources.host.max(client_source.clone());
+    // The client still dials with its old settings, but it reaches the new server.
     let dial = Dial {
         server: successor.dial.server.clone(),
         pod: successor.dial.pod.clone(),
@@ -161,7 +172,7 @@ fn outdated_client_connection(
     Some(AppConnection {
         workload: workload.object.key(),
         place: workload.object.place_of(workload.template),
-        address: old.address.clone(),
+        address: old_connection.address.clone(),
         dial: Some(dial),
         fault: None,
         outdated: Some(Outdated::Client),
@@ -188,8 +199,11 @@ impl Dial {
         has_same_address && has_same_options && self.login == old.login_towards(self)
     }
 
-    /// Returns the login that this old dial sends to the Redis of the `new` dial. A password that
-    /// only one version shows is taken to be the same in both.
+    /// Returns the login that this old dial sends to the Redis of the `new` dial.
+    ///
+    /// That is its own login, unless one version does not show its credentials (`TestCredentials`),
+    /// for example because their Secret is not in the manifests. The credentials are then taken to
+    /// be the same in both versions.
     fn login_towards(&self, new: &Self) -> ClientLogin {
         match (&self.login, &new.login) {
             (ClientLogin::TestCredentials, _)
@@ -200,33 +214,41 @@ impl Dial {
 }
 
 impl ApplicationAnalysis {
-    /// Analyzes the `new` set, and adds a connection wherever one end may still have the settings
-    /// of the `old` set.
-    pub(crate) fn for_upgrade(old: &ManifestSet, new: &ManifestSet) -> Self {
-        let before = Self::from_set(old);
-        let mut after = Self::from_set(new);
-        let running = running_workloads(old, new);
+    /// Analyzes `new_set`, and adds a connection wherever one end may still have the settings of
+    /// `old_set`.
+    pub(crate) fn for_upgrade(old_set: &ManifestSet, new_set: &ManifestSet) -> Self {
+        let old_analysis = Self::from_set(old_set);
+        let mut new_analysis = Self::from_set(new_set);
+        let not_restarted = running_workloads(old_set, new_set);
 
-        for connection in &mut after.connections {
-            connection.old_logins = before.working_logins(&connection.clients);
+        for connection in &mut new_analysis.connections {
+            connection.old_logins = old_analysis.working_logins(&connection.clients);
         }
 
-        let mut outdated = after.connections_of_old_clients(&before, &running);
-        outdated.extend(after.connections_to_old_redis(&before, &running, old, new));
+        let mut outdated = new_analysis.connections_of_old_clients(&old_analysis, &not_restarted);
+        outdated.extend(new_analysis.connections_to_old_redis(
+            &old_analysis,
+            &not_restarted,
+            old_set,
+            new_set,
+        ));
         for connection in outdated {
-            let index = after.connections.len();
+            let index = new_analysis.connections.len();
             for redis in &connection.redis {
-                after.by_redis.entry(redis.clone()).or_default().push(index);
+                new_analysis.by_redis.entry(redis.clone()).or_default().push(index);
             }
-            after.connections.push(connection);
+            new_analysis.connections.push(connection);
         }
 
-        if !before.names.is_empty() {
-            let objects = [&old.objects[..], &new.objects[..]].concat();
-            after.names = ComposeNames::for_set(&ManifestSet { objects, remarks: Vec::new() });
+        // This maps the Kubernetes names of Compose services back to the names that the user wrote.
+        // It must cover the services of both versions.
+        if !old_analysis.names.is_empty() {
+            let objects = [&old_set.objects[..], &new_set.objects[..]].concat();
+            new_analysis.names =
+                ComposeNames::for_set(&ManifestSet { objects, remarks: Vec::new() });
         }
-        after.passwords.extend(before.passwords);
-        after
+        new_analysis.passwords.extend(old_analysis.passwords);
+        new_analysis
     }
 
     /// Returns the logins with which any of these clients reach a Redis.
@@ -241,12 +263,12 @@ impl ApplicationAnalysis {
         logins
     }
 
-    /// Returns the old connections that the `running` clients keep, although the manifests give
-    /// them new ones.
+    /// Returns the old connections that clients keep because they are not restarted, although the
+    /// new manifests give them others.
     fn connections_of_old_clients(
         &self,
-        before: &Self,
-        running: &HashMap<String, RunningWorkload<'_>>,
+        old_analysis: &Self,
+        not_restarted: &HashMap<String, RunningWorkload<'_>>,
     ) -> Vec<AppConnection> {
         let mut new_connections_by_client: HashMap<&String, Vec<DialedConnection<'_>>> =
             HashMap::new();
@@ -260,10 +282,16 @@ impl ApplicationAnalysis {
             }
         }
 
-        before
+        old_analysis
             .connections
             .iter()
-            .filter_map(|old| outdated_client_connection(old, &new_connections_by_client, running))
+            .filter_map(|old_connection| {
+                outdated_client_connection(
+                    old_connection,
+                    &new_connections_by_client,
+                    not_restarted,
+                )
+            })
             .collect()
     }
 
@@ -271,20 +299,20 @@ impl ApplicationAnalysis {
     /// Redis may not accept that login.
     fn connections_to_old_redis(
         &self,
-        before: &Self,
-        running: &HashMap<String, RunningWorkload<'_>>,
-        old: &ManifestSet,
-        new: &ManifestSet,
+        old_analysis: &Self,
+        not_restarted: &HashMap<String, RunningWorkload<'_>>,
+        old_set: &ManifestSet,
+        new_set: &ManifestSet,
     ) -> Vec<AppConnection> {
         let mut old_logins = HashSet::new();
-        for connection in &before.connections {
+        for connection in &old_analysis.connections {
             if let Some(dial) = &connection.dial {
                 old_logins.insert((&connection.redis, &dial.login));
             }
         }
 
-        let has_job = new.of_kind("Job").next().is_some();
-        let with_unknown_password: HashSet<ObjectKey> = Roles::of(old)
+        let has_job = new_set.of_kind("Job").next().is_some();
+        let with_unknown_password: HashSet<ObjectKey> = Roles::of(old_set)
             .redis
             .into_iter()
             .filter(has_unknown_password)
@@ -294,10 +322,11 @@ impl ApplicationAnalysis {
         let mut outdated = Vec::new();
         for connection in &self.connections {
             let Some(dial) = connection.working_dial() else { continue };
+            // Skip a login if the manifests cannot show whether the old Redis accepts it.
             let is_undecidable = match &dial.login {
                 ClientLogin::TestCredentials => true,
                 ClientLogin::Anonymous => false,
-                // A Job may create the user in the running Redis.
+                // A Job of the new version may create this ACL user in the running Redis.
                 ClientLogin::Given { user: Some(_), .. } if has_job => true,
                 ClientLogin::Given { .. } => {
                     connection.redis.iter().any(|redis| with_unknown_password.contains(redis))
@@ -308,7 +337,7 @@ impl ApplicationAnalysis {
             }
 
             let mut clients = connection.clients.clone();
-            clients.retain(|client| !running.contains_key(client));
+            clients.retain(|client| !not_restarted.contains_key(client));
             if !clients.is_empty() {
                 outdated.push(AppConnection {
                     clients,

@@ -162,6 +162,8 @@ fn use_from_name(name: &str) -> Option<Use> {
     let mut words = words(name);
     words.retain(|word| is_meaningful(word));
 
+    // Read the words backwards for as long as each suggests a use. They must all agree, so
+    // `queue-cache` suggests nothing.
     let trailing_uses: Vec<Use> = words.rchunks(1).map_while(use_from_words).collect();
     let last_use = *trailing_uses.first()?;
     trailing_uses.iter().all(|redis_use| *redis_use == last_use).then_some(last_use)
@@ -182,6 +184,7 @@ fn chooses_redis(setting: &ContainerSetting) -> bool {
 
 /// Returns the use for which a setting such as `QUEUE_DRIVER` chooses a backend.
 fn backend_use(setting: &ContainerSetting) -> Option<Use> {
+    // A backend is chosen by a name such as `redis`. A value with a colon is an address instead.
     let has_plain_value = setting.known_value().is_some_and(|value| !value.contains(':'));
     if !setting.has_word(&BACKEND_WORDS) || !has_plain_value {
         return None;
@@ -209,7 +212,8 @@ fn is_other_broker(setting: &ContainerSetting) -> bool {
     is_broker && !chooses_redis(setting)
 }
 
-/// Whether a setting for Redis is written for this container, and is not part of a bundle.
+/// Whether the setting is about Redis and is written for this container, and not imported with a
+/// whole env file, ConfigMap or Secret.
 fn is_own_redis_setting(setting: &ContainerSetting) -> bool {
     !setting.is_bundled() && (setting.has_product_name() || chooses_redis(setting))
 }
@@ -225,14 +229,20 @@ impl ConfiguredAddress<'_> {
         use_from_name(host.split('.').next()?)
     }
 
-    /// Returns the use that this address is dedicated to, which the `current` address then does not have. The name of its setting decides. Its host name counts only if that suggests another use than the host of `current` does.
+    /// Returns the use that this address is dedicated to. If a client has both `CACHE_URL` and
+    /// `REDIS_URL`, the first is dedicated to the cache, so the `current` address `REDIS_URL` is
+    /// not for the cache.
+    ///
+    /// The name of the setting decides. Otherwise the host name does, as in `page-cache:6379`,
+    /// unless the host of `current` suggests the same use.
     fn dedicated_use(&self, current: &ConfiguredAddress<'_>) -> Option<Use> {
         use_from_words(&self.setting.words)
             .or(self.use_of_host().filter(|redis_use| current.use_of_host() != Some(*redis_use)))
     }
 
-    /// Whether the address is a bare word of a command, as in `wait-for-it page-cache:6379`. That
-    /// is no evidence for a cache, and none against it.
+    /// Whether the address has a host that is named like a cache, and is merely a word of a
+    /// command, as in `wait-for-it page-cache:6379`. That is no evidence for a cache, and none
+    /// against it.
     pub(super) fn only_mentions_a_cache(&self) -> bool {
         self.setting.name.is_empty() && self.use_of_host() == Some(Use::Cache)
     }
@@ -259,8 +269,9 @@ impl ClientContainer<'_> {
         self.settings.iter().any(is_other_broker)
     }
 
-    /// Whether nothing shows that the client's job library keeps its jobs outside Redis.
-    /// `needs_redis` is set for a library that works with no other broker.
+    /// Whether the client's job library may keep its jobs in Redis. It does not if a setting
+    /// chooses another backend, or if another broker such as RabbitMQ is at hand. `needs_redis` is
+    /// set for a library that works with no other broker.
     fn may_queue_in_redis(&self, network: &RedisNetwork<'_>, needs_redis: bool) -> bool {
         if self.settings.iter().any(chooses_other_queue) {
             return false;
@@ -313,11 +324,13 @@ impl ClientContainer<'_> {
             return None;
         }
 
-        let needs_redis = match job_libraries::named_by(&name) {
-            Some(library) => library.needs_redis,
-            None if has_worker_word(&name) && use_from_words(&name) == Some(Use::Queue) => false,
-            None => return None,
-        };
+        let library = job_libraries::named_by(&name);
+        let is_queue_worker = has_worker_word(&name) && use_from_words(&name) == Some(Use::Queue);
+        if library.is_none() && !is_queue_worker {
+            return None;
+        }
+
+        let needs_redis = library.is_some_and(|library| library.needs_redis);
         if !self.may_queue_in_redis(network, needs_redis) {
             return None;
         }
@@ -340,6 +353,7 @@ impl ClientContainer<'_> {
     /// Returns how strongly the manifests show that this container uses Redis at all.
     pub(super) fn evidence(&self, network: &RedisNetwork<'_>) -> ClientEvidence {
         let object = self.container.workload.object;
+        // The workload declares that it depends on a Redis, as with Compose's `depends_on`.
         if !network.dependencies(object).is_empty() {
             return ClientEvidence::Written;
         }
@@ -356,8 +370,9 @@ impl ClientContainer<'_> {
             || self.queue_from_name(network).is_some()
     }
 
-    /// Returns the context of a bundled setting, or `None` if the setting is written for this
-    /// container alone.
+    /// For a setting that the container imports with a whole env file, ConfigMap or Secret, returns
+    /// what is needed to judge whether it really uses that setting. Returns `None` if the setting
+    /// is written for this container alone.
     pub(super) fn bundled(
         &self,
         network: &RedisNetwork<'_>,
@@ -388,6 +403,7 @@ impl ClientContainer<'_> {
     ) -> Vec<RedisPurpose> {
         // A name such as `CACHE_URL` settles the question.
         if let Some(redis_use) = use_from_words(&configured.setting.words) {
+            // With `CELERY_RESULT_BACKEND` in Redis and RabbitMQ as the broker, Redis is no queue.
             let holds_only_job_results = redis_use == Use::Queue
                 && configured.setting.has_word(&["result", "results"])
                 && self.has_other_broker();
@@ -412,7 +428,8 @@ impl ClientContainer<'_> {
             purposes.extend(self.queue_from_dependencies(network));
         }
 
-        // A use that has an address of its own does not belong to this address.
+        // If the client has another address for a use, such as `CACHE_URL`, that use does not
+        // belong to this address.
         let dedicated_uses: Vec<Use> =
             all_addresses.iter().filter_map(|address| address.dedicated_use(configured)).collect();
         purposes.retain(|purpose| !dedicated_uses.contains(&purpose.kind));
@@ -440,9 +457,9 @@ impl ClientContainer<'_> {
     ) -> Option<(ObjectKey, RedisPurpose)> {
         let object = self.container.workload.object;
         let from_command = self.queue_from_command(network, UseOrigin::Dependency);
-        let dependencies = network.dependencies(object);
+        let redis_dependencies = network.dependencies(object);
 
-        match (dependencies.as_slice(), network.redis_in(object.namespace())) {
+        match (redis_dependencies.as_slice(), network.redis_in(object.namespace())) {
             ([redis], _) => {
                 let purpose = from_command
                     .or_else(|| self.queue_from_name(network))
@@ -450,7 +467,8 @@ impl ClientContainer<'_> {
                 Some((redis.clone(), purpose))
             }
             ([], [only_redis]) => {
-                // Without a dependency, only a job library points to Redis.
+                // The worker declares no dependency on this Redis, so stronger evidence is needed:
+                // its command or its name must have a job library, as `celery-worker` does.
                 let names_library = job_libraries::named_by(&self.name_words()).is_some();
                 let purpose = match from_command {
                     Some(purpose) => purpose,
@@ -464,13 +482,14 @@ impl ClientContainer<'_> {
     }
 }
 
-/// Infers the use of a Redis. `purposes_by_address` has the result of [`ClientContainer::uses`] for each address that leads to it.
+/// Infers the use of a Redis. `purposes_by_address` has the result of [`ClientContainer::uses`] for
+/// each address that leads to it.
 pub(super) fn infer(
     purposes_by_address: &[Vec<RedisPurpose>],
     redis: &Redis,
 ) -> Option<RedisPurpose> {
-    // A queue or a store wins over a cache. Among those, a use that is written down comes first,
-    // and then a queue.
+    // A queue or a store wins over a cache. Among those, prefer a use that a setting states, and
+    // then prefer a queue. `false` sorts first.
     let purpose_needing_data = purposes_by_address
         .iter()
         .flatten()
@@ -480,18 +499,20 @@ pub(super) fn infer(
         return Some(purpose.clone());
     }
 
-    // Every known purpose is a cache now. A client whose purpose is unknown may still need its
-    // data. That outweighs the others, unless the Redis itself looks like a cache.
+    // Every known purpose is a cache now. But a client with a plain `REDIS_URL` has no known
+    // purpose, and may need its data. The Redis then counts as a cache only if it looks like one
+    // itself.
     let own_purpose = purpose_from_redis(redis);
-    let is_only_cache = purposes_by_address.iter().all(|purposes| !purposes.is_empty())
-        || own_purpose.as_ref().is_some_and(is_cache);
+    let all_purposes_are_known = purposes_by_address.iter().all(|purposes| !purposes.is_empty());
+    let is_only_cache = all_purposes_are_known || own_purpose.as_ref().is_some_and(is_cache);
     if is_only_cache && let Some(cache) = purposes_by_address.iter().flatten().next() {
         return Some(cache.clone());
     }
     own_purpose
 }
 
-/// Returns a client's evidence for a cache, if every client and the Redis itself agree on that use. A name alone is not enough, because a Redis that is called `cache` often holds jobs.
+/// Returns a client's evidence for a cache, if every client and the Redis itself agree on that use.
+/// A name alone is not enough, because a Redis that is called `cache` often holds jobs.
 pub(super) fn evident_cache<'h>(
     purposes_by_address: &'h [Vec<RedisPurpose>],
     redis: &Redis,
@@ -512,11 +533,13 @@ fn is_cache(purpose: &RedisPurpose) -> bool {
 }
 
 fn is_append_only(redis: &Redis) -> bool {
-    redis.server.config.is_on("appendonly", false)
+    let is_on_by_default = false;
+    redis.server.config.is_on("appendonly", is_on_by_default)
 }
 
 /// Infers the use from the Redis alone. Its settings outweigh its name, unless the name says
-/// "queue": the settings might then lose the jobs.
+/// "queue". A `jobs-redis` that evicts keys is a queue that may lose jobs, and must not pass as a
+/// cache.
 fn purpose_from_redis(redis: &Redis) -> Option<RedisPurpose> {
     let id = &redis.server.id;
     let from_name = |redis_use| {
@@ -524,6 +547,7 @@ fn purpose_from_redis(redis: &Redis) -> Option<RedisPurpose> {
     };
     match use_from_name(&id.workload.name) {
         Some(Use::Queue) => Some(from_name(Use::Queue)),
+        // An append-only file contradicts the name, so the name does not count at all.
         Some(Use::Cache) if is_append_only(redis) => purpose_from_config(redis),
         redis_use => purpose_from_config(redis).or(redis_use.map(from_name)),
     }
@@ -533,6 +557,7 @@ fn purpose_from_redis(redis: &Redis) -> Option<RedisPurpose> {
 fn purpose_from_config(redis: &Redis) -> Option<RedisPurpose> {
     let config = &redis.server.config;
     let has_persistent_volume = redis.data.volume.outlives_the_pod();
+    // These contradict each other: Redis is set up to keep its data, but loses it with the pod.
     if is_append_only(redis) && !has_persistent_volume {
         return None;
     }
@@ -551,6 +576,7 @@ fn purpose_from_config(redis: &Redis) -> Option<RedisPurpose> {
         return Some(RedisPurpose::inferred(Use::Store, UseOrigin::Settings, evidence, place));
     }
 
+    // Redis writes snapshots by default, so only an explicit `save ""` can show a cache.
     let place = &config.setting("save")?.place;
     let may_keep_data = !config.saves().is_empty() || has_persistent_volume || redis.replicates;
     if may_keep_data || !redis.unknown_settings().is_empty() {

@@ -1,5 +1,9 @@
 //! Finds the workloads that `--run-applications` starts: the applications that use a Redis, and the
 //! workloads that those need, such as a database and its migration Job.
+//!
+//! An *application* is any workload that is not part of a Redis deployment. A *worker* is an
+//! application that is started for its own sake. Its *backends* are the workloads that it connects
+//! to.
 
 use super::{
     AppConnection, ApplicationAnalysis, ConnectionFaultKind, Use, client::ClientContainer,
@@ -23,7 +27,8 @@ pub(crate) struct RunApplications {
     /// Each is `NAME`, `KIND/NAME` or `NAMESPACE/NAME`. An empty list stands for all applications
     /// that use Redis.
     pub(crate) names: Vec<String>,
-    /// Whether only the named applications may start, because pods can reach the network.
+    /// Whether only the named applications may start. This is set on a cluster, where an
+    /// application's pods can reach the network.
     pub(crate) only_named: bool,
 }
 
@@ -39,6 +44,8 @@ impl Object {
         let mut parts = reference.rsplit('/');
         let Some(name) = parts.next() else { return false };
 
+        // `written_name` and `is_of_volume` accept the name in a Compose file, which may differ
+        // from the Kubernetes name that it was given.
         let has_name =
             name == self.name() || name == self.written_name() || self.is_of_volume(name);
         has_name && parts.all(|part| part == self.namespace() || names_kind(part, self.kind()))
@@ -70,11 +77,11 @@ impl Workers {
         let index = ObjectIndex::new(set);
         let roles = Roles::from_index(&index);
         let links = links_by_application(&index, &roles);
-        let all = choose_workers(set, request, &links);
+        let workers = choose_workers(set, request, &links);
 
-        let started = all.iter().flat_map(|worker| &worker.needed_workloads);
+        let started = workers.iter().flat_map(|worker| &worker.needed_workloads);
         let objects = index.relevant_with(&roles, started).cloned().collect();
-        Self { all, set: ManifestSet { objects, remarks: set.remarks.clone() } }
+        Self { all: workers, set: ManifestSet { objects, remarks: set.remarks.clone() } }
     }
 
     /// Returns the workers that use this Redis, or that may use any.
@@ -127,7 +134,8 @@ fn choose_workers(
         .flat_map(|application| &application.backends)
         .collect();
 
-    // A workload without an entry in `links` is no application, and needs no permission.
+    // A workload without an entry in `links`, such as Redis itself, is no application and needs no
+    // permission.
     let may_start =
         |key: &ObjectKey| !request.only_named || named.contains(key) || !links.contains_key(key);
 
@@ -139,6 +147,8 @@ fn choose_workers(
         } else {
             named.contains(key)
         };
+        // If the user names a worker and its database, the database starts only as a backend. A Job
+        // likewise starts only for a worker.
         let is_only_backend = !uses_redis && backends_of_named.contains(key);
         if !is_requested || application.is_job || is_only_backend {
             continue;
@@ -146,6 +156,7 @@ fn choose_workers(
 
         let (mut needs, forbidden): (ObjectKeys, ObjectKeys) =
             needed_workloads(key, links).into_iter().partition(may_start);
+        // A Job that the user has named runs for every worker.
         needs.extend(named.iter().filter(|key| key.kind == "Job").cloned());
         workers.push(WorkerApplication {
             key: key.clone(),
@@ -246,6 +257,7 @@ fn used_redis(
     namespace: &str,
     has_redis_backend: bool,
 ) -> ObjectKeys {
+    // Reading a container also records in this scratch analysis what it uses each Redis for.
     let mut applications = ApplicationAnalysis::default();
     let mut connections: Vec<AppConnection> = Vec::new();
     for container in containers {
@@ -259,11 +271,15 @@ fn used_redis(
         connections.iter().filter(|connection| !connection.is_external).collect();
     let mut redis: ObjectKeys =
         internal.iter().flat_map(|connection| connection.redis.clone()).collect();
-    // The keys of `hints` are the Redis workloads for which purposes, such as a queue, were
-    // recorded.
+    // A worker may have the address of Redis in its code, and so have no connection. A purpose is
+    // still recorded for its Redis, for example if its command starts Celery.
     redis.extend(applications.purpose_hints.into_keys());
 
-    let may_use_redis = !internal.is_empty() || (connections.is_empty() && has_redis_backend);
+    // The application has an address that leads to no known Redis, or it has no address at all but
+    // depends on a part of a Redis deployment.
+    let has_internal_address = !internal.is_empty();
+    let only_depends_on_redis = connections.is_empty() && has_redis_backend;
+    let may_use_redis = has_internal_address || only_depends_on_redis;
     if redis.is_empty() && may_use_redis {
         let in_namespace = network.redis_in(namespace).iter();
         redis.extend(in_namespace.map(|redis| redis.server.id.workload.clone()));
@@ -285,6 +301,8 @@ fn backends<'s>(index: &ObjectIndex<'s>, dns: &Dns<'s>, workload: &Workload<'_>)
     }
 
     let namespace = workload.object.namespace();
+    // Any word may be a host: `postgres://db:5432` gives `postgres`, `db` and `5432`. Only those
+    // that name a Service count.
     let hosts = texts.iter().flat_map(|text| text.split(is_host_separator));
     let named_services = hosts.filter_map(|host| service_of_host(index, host, namespace));
 
@@ -311,6 +329,8 @@ fn service_of_host<'s>(
     own_namespace: &str,
 ) -> Option<&'s Object> {
     let labels: Vec<&str> = host.split('.').take(3).collect();
+    // First try `SERVICE.NAMESPACE`, which may follow the name of a pod. Otherwise the last label
+    // is a Service in the workload's own namespace.
     for pair in labels.windows(2) {
         if let [name, namespace] = *pair
             && let Some(service) = index.named("Service", namespace, name)
@@ -336,6 +356,8 @@ fn needed_workloads(
         }
     }
 
+    // A Job prepares a workload if it connects to it, as a migration does to its database. Redis
+    // itself has no entry in `links`, so a Job that only connects to Redis is not needed.
     let is_needed_application = |key: &ObjectKey| needs.contains(key) && links.contains_key(key);
     let mut jobs = ObjectKeys::new();
     for (key, application) in links {

@@ -68,9 +68,10 @@ pub(crate) struct DeploymentCandidate {
     /// Files outside the path that define objects which its Redis needs.
     pub(crate) supporting_files: Vec<PathBuf>,
     pub(super) role: CandidateRole,
-    /// The files to read. `None` stands for everything at the path.
+    /// The exact files to read. `None` means that loading reads everything at `paths`.
     pub(super) plan: Option<RenderPlan>,
-    /// Whether there are two paths, and Docker Compose adds the second one by default.
+    /// Whether there are two paths, and Docker Compose adds the second one by default, as it adds
+    /// `compose.override.yaml` to `compose.yaml`.
     pub(super) has_default_override: bool,
 }
 
@@ -116,14 +117,19 @@ impl DeploymentCandidate {
         Self {
             paths: paths.to_vec(),
             plan: Some(RenderPlan { files, ..RenderPlan::default() }),
-            ..Self::new(CandidateKind::Manifests, Path::new(""))
+            ..Self::without_paths(CandidateKind::Manifests)
         }
     }
 
     pub(super) fn new(kind: CandidateKind, path: &Path) -> Self {
+        Self { paths: vec![path.to_owned()], ..Self::without_paths(kind) }
+    }
+
+    /// Returns the defaults for all fields. The caller must set `paths`.
+    fn without_paths(kind: CandidateKind) -> Self {
         Self {
             kind,
-            paths: vec![path.to_owned()],
+            paths: Vec::new(),
             supporting_files: Vec::new(),
             role: CandidateRole::Standalone,
             plan: None,
@@ -137,7 +143,7 @@ impl DeploymentCandidate {
                 .is_some_and(|file| files::normalize_path(&file) == files::normalize_path(last)),
             _ => false,
         };
-        Self { paths, has_default_override, ..Self::new(CandidateKind::Compose, Path::new("")) }
+        Self { paths, has_default_override, ..Self::without_paths(CandidateKind::Compose) }
     }
 
     /// Returns the path that distinguishes this candidate from others. Of several Compose files,
@@ -149,7 +155,8 @@ impl DeploymentCandidate {
         }
     }
 
-    /// Whether [`Self::path`] alone gives the same objects.
+    /// Whether a user can load this candidate by naming [`Self::path`] alone. That also holds for
+    /// `compose.yaml` with its default override.
     pub(crate) fn is_one_path(&self) -> bool {
         self.paths.len() == 1 || self.paths.first().is_some_and(|first| first == self.path())
     }
@@ -202,7 +209,8 @@ impl DeploymentCandidate {
         }
     }
 
-    /// Whether everything that this candidate would read is among these normalized paths.
+    /// Whether this candidate is among these normalized paths. For plain manifests, all of their
+    /// files must be, except for the supporting ones. For any other kind, its own path is enough.
     pub(super) fn is_among(&self, paths: &BTreeSet<PathBuf>) -> bool {
         match &self.plan {
             Some(plan) if self.kind == CandidateKind::Manifests && !plan.files.is_empty() => {
@@ -231,6 +239,8 @@ impl DeploymentCandidate {
     pub(crate) fn may_have_redis(&self, options: &LoadOptions) -> bool {
         let root = options.root();
         let kustomizations = Kustomization::read_all(&self.folder(), root).unwrap_or_default();
+        // Plain manifests and Compose files become candidates only if they hint at a Redis, or if
+        // the user names them.
         if matches!(self.kind, CandidateKind::Manifests | CandidateKind::Compose)
             || kustomizations.iter().any(has_remote_redis)
         {
@@ -257,20 +267,22 @@ impl DeploymentCandidate {
 
     /// Loads the candidate from its files as they are now.
     pub(crate) async fn load(&self, options: &LoadOptions) -> DiscoveredDeployment {
-        let is_alone = false;
-        self.clone().load_parsed(BTreeMap::new(), is_alone, options).await
+        let is_only_candidate = false;
+        self.clone().load_parsed(BTreeMap::new(), is_only_candidate, options).await
     }
 
-    /// Loads the candidate. Files that are in `parsed` are not parsed again. Set `is_alone` if the
-    /// deployment is compared with no other: its fingerprint, the digest by which deployments with
-    /// the same Redis are recognized, is then left empty.
+    /// Loads the candidate. Files that are in `parsed` are not parsed again.
+    ///
+    /// A deployment's fingerprint is the digest by which others with the same Redis are recognized.
+    /// With `is_only_candidate`, there are no others, and it is not computed.
     pub(super) async fn load_parsed(
         self,
         parsed: BTreeMap<PathBuf, ManifestSet>,
-        is_alone: bool,
+        is_only_candidate: bool,
         options: &LoadOptions,
     ) -> DiscoveredDeployment {
         let loaded = Box::pin(self.read(parsed, options)).await;
+        // The fields about Redis stay empty if loading has failed.
         let mut deployment = DiscoveredDeployment {
             name: self.name(),
             candidate: self,
@@ -280,7 +292,7 @@ impl DeploymentCandidate {
             equivalent_overlays: Vec::new(),
             fingerprint: None,
         };
-        find_redis(&mut deployment, is_alone);
+        find_redis(&mut deployment, is_only_candidate);
         deployment
     }
 
@@ -294,10 +306,12 @@ impl DeploymentCandidate {
                 ManifestSet::load_plan(self.path(), RenderPlan { parsed, ..plan.clone() }, options)
                     .await
             }
+            // Only a Compose project has several paths and no plan.
             None if self.paths.len() > 1 => {
                 let paths = self.paths.clone();
                 let trust = options.trust.clone();
-                let load_compose = move || ManifestSet::load_compose(&paths, String::new(), &trust);
+                let why_empty = String::new();
+                let load_compose = move || ManifestSet::load_compose(&paths, why_empty, &trust);
                 run_blocking(self.path(), load_compose).await
             }
             None => ManifestSet::load_without_roles(self.path(), options).await,
@@ -306,7 +320,7 @@ impl DeploymentCandidate {
 }
 
 /// Fills in the roles, the Redis workloads and the fingerprint of a deployment that has loaded.
-fn find_redis(deployment: &mut DiscoveredDeployment, is_alone: bool) {
+fn find_redis(deployment: &mut DiscoveredDeployment, is_only_candidate: bool) {
     let Ok((set, releases)) = &mut deployment.loaded else { return };
     let index = ObjectIndex::new(set);
     let roles = Roles::from_index(&index);
@@ -322,7 +336,9 @@ fn find_redis(deployment: &mut DiscoveredDeployment, is_alone: bool) {
     let has_server = roles.servers().next().is_some();
     deployment.fingerprint = if !has_server {
         None
-    } else if is_alone {
+    } else if is_only_candidate {
+        // Nothing is compared with this fingerprint. It only has to be `Some`, which says that the
+        // deployment has a server.
         Some(String::new())
     } else {
         Some(fingerprint::fingerprint(&index, &roles, &releases.untested))
@@ -336,8 +352,9 @@ fn has_remote_redis(kustomization: &Kustomization) -> bool {
         && mentions_redis(&kustomization.object.json["resources"].to_string())
 }
 
-/// Formats a path as a user would type it. A leading `./` is dropped, unless the rest would look
-/// like a flag or like the name of a system.
+/// Formats a path as a user would type it: `./k8s/prod` becomes `k8s/prod`. The `./` stays in
+/// `./-x`, which would look like a flag, and in `./shop`, which would look like the name of a
+/// system.
 fn path_argument(path: &Path) -> String {
     let text = path.display().to_string();
     match text.strip_prefix("./") {

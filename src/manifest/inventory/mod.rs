@@ -59,7 +59,8 @@ pub(crate) struct DiscoveredDeployment {
     pub(crate) redis: Vec<String>,
     /// Other overlays that give the same Redis.
     pub(crate) equivalent_overlays: Vec<DeploymentCandidate>,
-    /// Equal for overlays that give the same Redis. `None` if no Redis or Sentinel was loaded.
+    /// A digest that is equal for overlays that give the same Redis. It is `None` if no Redis or
+    /// Sentinel was loaded, and empty if the scan found no other candidate to compare with.
     fingerprint: Option<String>,
 }
 
@@ -116,45 +117,52 @@ impl Inventory {
         Ok(inventory)
     }
 
-    /// Loads the candidates that `scan` found at the `given` paths, and adds the results.
+    /// Loads the candidates that `scan` found at the `given_paths`, and adds the results.
     async fn add_group(
         &mut self,
-        given: &[PathBuf],
+        given_paths: &[PathBuf],
         mut scan: Scan,
         on_error: OnBuildError,
         options: &LoadOptions,
     ) -> Result<(), ManifestError> {
         let root = options.root();
+        // If the user has selected releases, the folders that other releases name are not wanted.
         let loads_declared = !options.charts.selects_releases();
         let loaded = load_all(&mut scan, on_error, loads_declared, options).await;
         let mut deployments = without_redundant_failures(loaded, root);
 
         skip_unrelated_failures(&mut deployments, &mut scan, options);
         if let Some(index) = deployments.iter().position(DiscoveredDeployment::has_missing_path) {
-            // `loaded` is the error about the missing path.
+            // A path that does not exist ends the search. `loaded` is that error, so this always
+            // returns `Err`.
             return deployments.remove(index).loaded.map(drop);
         }
 
+        // Both messages are also about deployments without a Redis, so collect them before those
+        // are moved away.
         let left_out = describe_left_out(&deployments);
         let turned_off = describe_turned_off_charts(&deployments, options);
         self.move_sets_without_redis(&mut deployments, &mut scan, options);
         let bare_charts = charts_without_values(&deployments, options);
         scan.remarks.extend(unused_values::remark(&bare_charts, &scan.unused_values, root));
 
+        // The errors of a candidate that the user has named are always reported as errors.
         if !scan.is_named_by_user {
             mark_failures_untested(&mut deployments);
         }
         let mut deployments = duplicates::merge_duplicates(deployments);
 
-        let name = given.last().map(|path| path.display().to_string()).unwrap_or_default();
+        let given_name =
+            given_paths.last().map(|path| path.display().to_string()).unwrap_or_default();
         match deployments.as_mut_slice() {
             [] => {
                 scan.skipped.extend(left_out);
-                let mut sentences = vec![scan.no_redis_message(&name)];
+                let mut sentences = vec![scan.no_redis_message(&given_name)];
                 sentences.extend(turned_off.first().cloned());
                 self.without_redis.push(sentences.join("; "));
             }
-            [sole] if sole.equivalent_overlays.is_empty() => sole.name = name,
+            // The only deployment at the user's path is called by that path.
+            [sole] if sole.equivalent_overlays.is_empty() => sole.name = given_name,
             _ => {}
         }
 
@@ -187,8 +195,12 @@ impl Inventory {
             }
         }
 
-        if deployments.iter().all(|deployment| deployment.candidate.kind == CandidateKind::Compose)
-        {
+        // The scan still holds the plain files that no candidate has taken. If no deployment for
+        // Kubernetes was found, they form one more set without a Redis.
+        let has_kubernetes_deployment = deployments
+            .iter()
+            .any(|deployment| deployment.candidate.kind != CandidateKind::Compose);
+        if !has_kubernetes_deployment {
             let plain_sets = std::mem::take(&mut scan.parsed).into_values();
             let objects = plain_sets.flat_map(|set| set.objects).collect();
             let mut set = ManifestSet { objects, remarks: Vec::new() };
@@ -274,8 +286,11 @@ fn charts_without_values(
         .collect()
 }
 
-/// Turns load errors into "untested" entries. A sole deployment keeps its error, unless the cause
-/// may be this machine.
+/// Replaces each load error with an empty set and an "untested" entry, so that the other
+/// deployments can still be checked.
+///
+/// The only deployment keeps its error, unless the cause may be this machine, such as a missing
+/// `kustomize`.
 fn mark_failures_untested(deployments: &mut [DiscoveredDeployment]) {
     let is_sole = deployments.len() == 1;
     for deployment in deployments {
@@ -323,20 +338,22 @@ async fn load_all(
     options: &LoadOptions,
 ) -> Vec<DiscoveredDeployment> {
     let mut pending = std::mem::take(&mut scan.candidates);
-    let is_alone = pending.len() == 1;
+    let is_only_candidate = pending.len() == 1;
     let mut wave: Vec<DeploymentCandidate> =
         pending.extract_if(.., |candidate| candidate.role == CandidateRole::Standalone).collect();
 
     let mut deployments: Vec<DiscoveredDeployment> = Vec::new();
     loop {
-        let loaded = load_wave(wave, &mut scan.parsed, is_alone, on_error, options).await;
+        let loaded = load_wave(wave, &mut scan.parsed, is_only_candidate, on_error, options).await;
         let parts_of_failed = parts_of_failed(&loaded, options.root());
         deployments.extend(loaded);
 
+        // A candidate that a loaded release has already read need not be loaded by itself.
         let applied = applied_paths(&deployments);
         pending.retain(|candidate| !candidate.is_among(&applied));
 
-        // One broken part of a kustomization must not hide the other parts.
+        // If a kustomization fails, load the folders that it includes one by one. Otherwise an
+        // error in `monitoring/` would hide the Redis in `redis/`.
         wave = pending
             .extract_if(.., |candidate| {
                 candidate.role != CandidateRole::Declared
@@ -356,7 +373,7 @@ async fn load_all(
 async fn load_wave(
     candidates: Vec<DeploymentCandidate>,
     parsed_files: &mut BTreeMap<PathBuf, ManifestSet>,
-    is_alone: bool,
+    is_only_candidate: bool,
     on_error: OnBuildError,
     options: &LoadOptions,
 ) -> Vec<DiscoveredDeployment> {
@@ -367,7 +384,7 @@ async fn load_wave(
 
     let loads = stream::iter(with_parsed).map(|(parsed, candidate)| {
         candidate
-            .load_parsed(parsed, is_alone, options)
+            .load_parsed(parsed, is_only_candidate, options)
             .then(move |deployment| deployment.repaired(on_error, options))
     });
     loads.buffered(CONCURRENT_LOADS).collect().await
@@ -382,15 +399,17 @@ fn parts_of_failed(deployments: &[DiscoveredDeployment], root: &BaseFolder) -> B
         .collect()
 }
 
-/// Takes the declared candidates to load next out of `pending`. A folder must come before those
-/// that it may lead to. So the folders in `declaring_paths`, which declare releases themselves, go
-/// first, and among equals the shallowest.
+/// Takes the next wave out of `pending`, from the candidates that a release declares.
+///
+/// Loading one folder may read others, which then need no load of their own. So the folders in
+/// `declaring_paths`, which declare releases themselves, go first, and among equals the shallowest.
 fn take_next_declared(
     pending: &mut Vec<DeploymentCandidate>,
     declaring_paths: &BTreeSet<PathBuf>,
 ) -> Vec<DeploymentCandidate> {
     let rank = |candidate: &DeploymentCandidate| {
-        (!declaring_paths.contains(&candidate.folder()), candidate.depth())
+        let declares_nothing = !declaring_paths.contains(&candidate.folder());
+        (declares_nothing, candidate.depth())
     };
     let best_rank = pending
         .iter()
@@ -424,6 +443,8 @@ fn without_applied(mut deployments: Vec<DiscoveredDeployment>) -> Vec<Discovered
             continue;
         }
 
+        // A deployment may apply its own folder, or be applied only by one that was just dropped.
+        // So take it out, and put it back unless one of the rest applies it.
         let deployment = deployments.remove(index);
         let is_applied_by_rest = deployment.candidate.is_among(&applied_paths(&deployments));
         if !is_applied_by_rest {
@@ -464,6 +485,8 @@ fn without_redundant_failures(
     let mut deployments = without_bare_charts(deployments, root);
     for deployment in &mut deployments {
         let Ok((_, releases)) = &mut deployment.loaded else { continue };
+        // A folder that a release could not read has an "untested" entry. Drop that entry if the
+        // folder was also loaded by itself, and that result says enough.
         for (folder, subject) in &releases.unread_folders {
             if is_covered_by_own_load(folder, &failed_by_folder) {
                 releases.untested.retain(|untested| untested.subject != *subject);
@@ -483,7 +506,8 @@ fn is_covered_by_own_load(
 ) -> bool {
     let Some(&has_failed) = failed_by_folder.get(&folder.path) else { return false };
 
-    // The folder alone says nothing about the patches and variables of its declaration.
+    // If the folder fails by itself, that error is reported already. If it loads, the result stands
+    // for the release only if the release adds no patches or variables.
     has_failed || !folder.changes_objects()
 }
 
@@ -515,7 +539,8 @@ impl DiscoveredDeployment {
     /// Whether loading failed, and nothing suggests that the files have a Redis.
     fn is_unrelated_failure(&self, options: &LoadOptions) -> bool {
         match &self.loaded {
-            // A reference that was not followed may lead to a Redis.
+            // `Reference` means that the files refer to something that was not followed. A Redis
+            // may be there.
             Ok(_) | Err(ManifestError::Reference { .. }) => false,
             Err(ManifestError::Empty { .. }) => true,
             Err(_) => !self.candidate.may_have_redis(options),
@@ -546,11 +571,11 @@ impl DiscoveredDeployment {
 /// Returns the candidates of a repository without rendering any. It includes every kustomization
 /// except for bases.
 pub(crate) fn in_repository(
-    top: &Path,
+    repository: &Path,
     options: &LoadOptions,
 ) -> Result<Vec<DeploymentCandidate>, ManifestError> {
     let allow_whole_folder = false;
-    let mut candidates = Scan::for_path(top, allow_whole_folder, options)?.candidates;
+    let mut candidates = Scan::for_path(repository, allow_whole_folder, options)?.candidates;
     candidates.retain(|candidate| candidate.role != CandidateRole::Base);
     Ok(candidates)
 }
@@ -567,7 +592,7 @@ pub struct FoundSet {
 /// The name under which earlier versions published [`FoundSet`].
 pub use self::FoundSet as Found;
 
-/// Lists the sets below `top` that may deploy a Redis, sorted by path.
+/// Lists the sets below `search_folder` that may deploy a Redis, sorted by path.
 ///
 /// These are the kustomizations except for bases, the charts and their environments, the Docker
 /// Compose files, and the folders with a Redis or a release in a file of their own. Kustomizations,
@@ -575,19 +600,22 @@ pub use self::FoundSet as Found;
 ///
 /// # Errors
 /// A folder cannot be read.
-pub fn find(top: &Path) -> Result<Vec<FoundSet>, ManifestError> {
-    let candidates = in_repository(top, &LoadOptions::for_library())?;
+pub fn find(search_folder: &Path) -> Result<Vec<FoundSet>, ManifestError> {
+    let candidates = in_repository(search_folder, &LoadOptions::for_library())?;
 
     let mut sets = Vec::new();
     for candidate in candidates {
         let path = PathBuf::from(candidate.name());
-        let home = if candidate.kind == CandidateKind::Manifests {
-            top.to_owned()
+        let home_folder = if candidate.kind == CandidateKind::Manifests {
+            search_folder.to_owned()
         } else {
             super::home(&path)
         };
-        let path = if files::is_kustomization_file(&path) { top.to_owned() } else { path };
-        sets.push(FoundSet { path, home });
+        // Only a kustomization in the searched folder itself is named by its file. Return the
+        // folder for it, as for all other kustomizations.
+        let path =
+            if files::is_kustomization_file(&path) { search_folder.to_owned() } else { path };
+        sets.push(FoundSet { path, home: home_folder });
     }
 
     sets.sort();
@@ -601,9 +629,9 @@ fn is_one_deployment(path: &Path, root: &BaseFolder) -> bool {
         return true;
     }
 
-    let is_top = path.join(".git").under(root).exists()
+    let is_repository_root = path.join(".git").under(root).exists()
         || path.under(root).canonicalize().ok() == root.folder().ok();
-    if is_top {
+    if is_repository_root {
         return false;
     }
     files::kustomization_in(path, root).is_some() || super::render::plan::is_chart(path, root)

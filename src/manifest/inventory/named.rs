@@ -42,14 +42,19 @@ impl NamedPath {
                 files::read_text(&file, root).ok().filter(|text| !may_declare_release(text))?;
             set.add_file_text(&text, &files::normalize_path(&file)).ok()?;
         }
-        let written_count = set.objects.len();
+        let count_with_duplicates = set.objects.len();
         set.finalize();
 
-        // `finalize` removes duplicates, so a folder whose count shrinks may hold alternatives.
+        // `finalize` removes duplicates. A folder that defines an object twice may hold
+        // alternatives, such as `dev/redis.yaml` and `prod/redis.yaml`, and is not one deployment.
         let is_folder = path.under(root).is_dir();
-        let has_alternatives = is_folder && set.objects.len() < written_count;
-        if written_count == 0 || has_alternatives || !untested::needing_controllers(&set).is_empty()
-        {
+        let has_alternatives = is_folder && set.objects.len() < count_with_duplicates;
+        if count_with_duplicates == 0 || has_alternatives {
+            return None;
+        }
+
+        let needs_operator = !untested::needing_controllers(&set).is_empty();
+        if needs_operator {
             return None;
         }
 
@@ -75,19 +80,23 @@ impl NamedPath {
         !self.keys.is_disjoint(&other.keys)
     }
 
-    /// Whether the two paths are alternative versions of one server, or of one configuration.
+    /// Whether the two paths are alternative versions of one server, or of one configuration. For
+    /// example, `redis-dev.yaml` and `redis-prod.yaml` both define the StatefulSet `redis`.
     fn is_alternative_to(&self, other: &Self) -> bool {
         if self.path == other.path || self.has_redis() != other.has_redis() {
             return false;
         }
 
+        // If either has a Redis or a Sentinel, any common object makes them alternatives. Otherwise
+        // only a common ConfigMap or Secret does.
         let has_server = self.roles.servers().chain(other.roles.servers()).next().is_some();
         self.keys
             .intersection(&other.keys)
             .any(|key| has_server || ["ConfigMap", "Secret"].contains(&key.kind.as_str()))
     }
 
-    /// Whether a script of this path's replicas may look for a Redis of the other path.
+    /// Whether a replica of this path may follow a Redis of the other path. That is so if its
+    /// command or its variables mention a Service of that Redis.
     fn may_replicate_from(&self, other: &Self) -> bool {
         let mut texts = Vec::new();
         for replica in self.roles.redis.iter().filter(|redis| redis.replicates) {
@@ -119,6 +128,7 @@ pub(super) fn groups(paths: &[PathBuf], options: &LoadOptions) -> Vec<Vec<PathBu
         .filter(|group| group.len() > 1)
         .collect();
 
+    // A path that is in a joined group no longer forms a group of its own.
     groups.retain(|group| !joined.iter().flatten().any(|path| group.contains(path)));
     groups.extend(joined);
     groups
@@ -126,6 +136,9 @@ pub(super) fn groups(paths: &[PathBuf], options: &LoadOptions) -> Vec<Vec<PathBu
 
 /// Returns the combinations of paths that can be applied together: one for each path that has an
 /// alternative. If no path has one, the only combination has all paths.
+///
+/// For `config.yaml dev.yaml prod.yaml`, where the last two define the same Redis, these are
+/// `config.yaml dev.yaml` and `config.yaml prod.yaml`.
 fn combinations(named_paths: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
     let mut combinations = Vec::new();
     for path in named_paths {
@@ -137,8 +150,8 @@ fn combinations(named_paths: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
         return combinations;
     }
 
-    // The order matters only if an object is defined twice. Otherwise the master can go last, where
-    // it names the deployment.
+    // The last path gives the deployment its name, so sort the one with the master to the end. But
+    // keep the user's order if an object is defined twice, because the order then matters.
     let mut paths: Vec<&NamedPath> = named_paths.iter().collect();
     if !any_overlap(&paths) {
         paths.sort_by_key(|path| (path.has_redis(), path.has_master()));
@@ -155,6 +168,7 @@ fn combination_with<'n>(main: &'n NamedPath, named_paths: &'n [NamedPath]) -> Ve
             combination.push(other);
         }
     }
+    // Move `main` from the front to the end.
     combination.rotate_left(1);
     combination
 }
@@ -180,10 +194,14 @@ fn dependent_paths(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
         return Vec::new();
     }
 
-    // Unrelated files stay, because a shell pattern such as `*.yaml` names them too. An unrelated
-    // folder is left out: the user named it expecting a Redis, and it has none.
+    // A file that Redis does not need stays in the group, because a shell pattern such as `*.yaml`
+    // names such files too. Such a folder is left out: the user named it expecting a Redis, and
+    // should learn that it has none.
     let needed: BTreeSet<ObjectKey> = index.relevant(&roles).map(Object::key).collect();
-    paths.retain(|named| !named.is_folder || !named.keys.is_disjoint(&needed));
+    paths.retain(|named| {
+        let is_unrelated_folder = named.is_folder && named.keys.is_disjoint(&needed);
+        !is_unrelated_folder
+    });
 
     let replication_sets = replication_sets(&index, &roles);
     if paths.iter().all(|named| is_complete(named, &paths, &replication_sets)) {
@@ -209,6 +227,7 @@ fn is_complete(
     all_paths: &[&NamedPath],
     replication_sets: &[BTreeSet<ObjectKey>],
 ) -> bool {
+    // For example, the path has the master, and another path has its replicas.
     let has_part_of_a_set = replication_sets
         .iter()
         .any(|set| !set.is_disjoint(&named.keys) && !set.is_subset(&named.keys));

@@ -5,6 +5,9 @@
 //! Plain manifests have no kustomization or chart that says which files belong together. A folder
 //! becomes one candidate if its files can be applied together. Otherwise each file with a Redis
 //! becomes a candidate, together with the other files that this Redis needs.
+//!
+//! Throughout, `top` is the folder at which the search began, and `folder` is the one being
+//! grouped.
 
 use super::{CandidateKind, DeploymentCandidate, rendered::RenderedPaths};
 use crate::{
@@ -37,7 +40,7 @@ const SHAREABLE_KINDS: [&str; 4] = ["ConfigMap", "Secret", "Service", "Persisten
 /// The part that a file contributes to a deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FileContent {
-    /// Objects that a Redis may need.
+    /// No Redis and no release, but perhaps objects that a Redis needs.
     Other,
     /// Replicas or Sentinels, which belong to a master.
     Followers,
@@ -95,6 +98,7 @@ impl PlainFile {
             Err(error) => return Some(Self::broken(path, String::new(), &error, options)),
         };
 
+        // Most YAML files without these words are no manifests. One about Redis is still parsed.
         let has_keyword = ["kind", "Kind", "apiVersion"].iter().any(|word| text.contains(word));
         if !has_keyword && !is_about_redis(path, &text) {
             return None;
@@ -105,6 +109,7 @@ impl PlainFile {
             return Some(Self::broken(path, text, &error, options));
         }
 
+        // Only a file that hints at a Redis needs an analysis, which is made on first use.
         let analysis = if hints_at_redis(&text) {
             OnceLock::new()
         } else {
@@ -115,7 +120,8 @@ impl PlainFile {
 
     /// Returns a file without objects, and guesses from its name and text whether it has a Redis.
     fn broken(path: &Path, text: String, error: &ManifestError, options: &LoadOptions) -> Self {
-        // A file that we may not read could hold anything.
+        // A file that we may not read could hold anything. The name counts only if there is no text
+        // to go by.
         let is_unreadable = matches!(error, ManifestError::Unreadable { .. });
         let is_named_redis = text.is_empty()
             && mentions_redis(&path.file_name().unwrap_or_default().to_string_lossy());
@@ -157,10 +163,9 @@ impl PlainFile {
         let roles = Roles::from_index(&index);
 
         let has_master = roles.redis.iter().any(|redis| !redis.replicates);
-        let content = if has_operator
-            || has_master
-            || !untested::unknown_servers(&index, &roles).is_empty()
-        {
+        let may_have_master =
+            has_operator || has_master || !untested::unknown_servers(&index, &roles).is_empty();
+        let content = if may_have_master {
             FileContent::Redis
         } else if roles.servers().next().is_some() {
             FileContent::Followers
@@ -189,7 +194,8 @@ impl PlainFile {
         matches!(self.content(), FileContent::Redis | FileContent::Followers)
     }
 
-    /// Whether the file only adds objects to the deployment of another file.
+    /// Whether the file has no Redis, Sentinel or release, so that it can only add objects to the
+    /// deployment of another file.
     pub(super) fn is_supporting(&self) -> bool {
         self.content() == FileContent::Other
     }
@@ -229,7 +235,8 @@ impl PlainFile {
     }
 }
 
-/// Whether a workload lacks its selector, and also the labels of its pods or all its images.
+/// Whether a workload is too incomplete to be applied, as in a patch that only sets the number of
+/// replicas. It then lacks its selector, and also the labels of its pods or all its images.
 fn is_incomplete(workload: Workload<'_>) -> bool {
     let lacks_selector = workload.object.at("/spec/selector").is_none();
     let lacks_labels = workload.object.api_version() == "apps/v1" && workload.labels().is_empty();
@@ -266,8 +273,8 @@ pub(crate) fn is_example(top: &Path, file: &Path) -> bool {
     below.split(['/', '.', '-', '_']).any(|word| EXAMPLE_WORDS.contains(&word))
 }
 
-/// Removes the broken files that define nothing that a Redis needs, and returns why each cannot be
-/// read.
+/// Removes the broken files that no Redis needs, and returns the error of each. A broken file stays
+/// if it may have a Redis, or seems to define an object that a Redis lacks.
 pub(super) fn remove_unrelated(files: &mut Vec<PlainFile>) -> Vec<String> {
     if !files.iter().any(|file| file.objects.is_err() && file.is_supporting()) {
         return Vec::new();
@@ -361,6 +368,7 @@ impl<'a> Grouping<'a> {
 
         let mut direct_files: Vec<&'a PlainFile> = Vec::new();
         let mut subfolders: Vec<&'a [PlainFile]> = Vec::new();
+        // The files are sorted, so each chunk is one direct file or all files of one subfolder.
         let entries = files.chunk_by(|left, right| {
             entry_containing(folder, left) == entry_containing(folder, right)
         });
@@ -379,6 +387,7 @@ impl<'a> Grouping<'a> {
         };
         let has_hidden_folder = files.iter().any(|file| is_in_hidden_folder(folder, file));
         let applied = applied_files(folder, files);
+        // A folder with a chart or a kustomization below it is not plain.
         let is_plain_folder = may_be_one && !has_hidden_folder && self.rendered.is_plain(folder);
         if is_plain_folder && !are_alternatives(&applied) {
             self.add_candidates(folder, &applied, &[]);
@@ -386,7 +395,8 @@ impl<'a> Grouping<'a> {
         }
 
         if folder == self.top {
-            // Every file will be analyzed now, so do that in parallel.
+            // The code below needs the analysis of every file. Compute them in parallel now; each
+            // file caches its own.
             files::parallel_map(files, PlainFile::analysis);
         }
         self.group_files(&direct_files);
@@ -401,15 +411,20 @@ impl<'a> Grouping<'a> {
     fn group_files(&mut self, files: &[&'a PlainFile]) {
         let (main_files, mut others): (Vec<&PlainFile>, Vec<&PlainFile>) =
             files.iter().copied().partition(|file| file.is_main());
+        // Replicas or Sentinels without a master to join form a candidate of their own.
         let lone_followers: Vec<&PlainFile> =
             others.extract_if(.., |file| is_lone_follower(file, &main_files)).collect();
 
+        // The files that already belong to a candidate, and must not start another one.
         let mut taken: BTreeSet<&Path> = BTreeSet::new();
         for &file in main_files.iter().chain(&lone_followers) {
-            if !taken.insert(&file.path) {
+            let is_new = taken.insert(&file.path);
+            if !is_new {
                 continue;
             }
 
+            // Collect the files that may join this one. Lone followers may join each other, such as
+            // replicas and their Sentinels. A file with only releases takes none.
             let mut neighbors: Vec<&PlainFile> = Vec::new();
             if file.content() == FileContent::Followers {
                 let followers = lone_followers.iter().copied();
@@ -435,8 +450,9 @@ impl<'a> Grouping<'a> {
     /// Adds the candidate at `path`. It consists of `own_files`, `files_beside`, and files from
     /// elsewhere (providers) that define the objects which it still lacks.
     ///
-    /// Each environment may have its own version of such an object. Then there is one candidate for
-    /// each version.
+    /// Each environment may have its own version of such an object. For example, `redis.yaml` needs
+    /// a ConfigMap that both `dev/config.yaml` and `prod/config.yaml` define. Then there is one
+    /// candidate for each version.
     fn add_candidates(
         &mut self,
         path: &Path,
@@ -467,7 +483,7 @@ impl<'a> Grouping<'a> {
         own_files: &[&PlainFile],
         files_beside: &[&PlainFile],
     ) -> Vec<Vec<&'a PlainFile>> {
-        // Only a file that is not among them can add an object.
+        // If the candidate already has every file of the tree, no other file can add an object.
         if own_files.len() >= self.all_files.len() {
             return Vec::new();
         }
@@ -494,8 +510,9 @@ impl<'a> Grouping<'a> {
         let mut providers = self.files_defining(key).to_vec();
         providers.retain(|file| !is_example(self.top, &file.path) && !file.defines_any(defined));
 
-        let longest = providers.iter().map(|file| common_prefix_len(&file.path, path)).max();
-        providers.retain(|file| Some(common_prefix_len(&file.path, path)) == longest);
+        let longest_common_prefix =
+            providers.iter().map(|file| common_prefix_len(&file.path, path)).max();
+        providers.retain(|file| Some(common_prefix_len(&file.path, path)) == longest_common_prefix);
         providers
     }
 }
@@ -518,7 +535,8 @@ fn common_prefix_len(left: &Path, right: &Path) -> usize {
 
 /// Whether a folder has a main file of its own, or at most one subfolder with main files.
 fn looks_like_one_deployment(direct_files: &[&PlainFile], subfolders: &[&[PlainFile]]) -> bool {
-    // If all files are in one subfolder, that subfolder is the better name.
+    // If all files are in one subfolder, such as `deploy/redis`, the candidate should be that
+    // subfolder, which makes the better name.
     if direct_files.is_empty() && subfolders.len() == 1 {
         return false;
     }
@@ -587,6 +605,7 @@ fn needed_files<'f>(file: &PlainFile, mut neighbors: Vec<&'f PlainFile>) -> Vec<
         return Vec::new();
     }
 
+    // These are the files that define the objects which Redis needs.
     let used: BTreeSet<&Path> =
         index.relevant(&roles).map(|object| object.place.file.as_path()).collect();
     neighbors.retain(|neighbor| used.contains(files::normalize_path(&neighbor.path).as_path()));
@@ -617,6 +636,8 @@ fn build_candidate(
         .collect();
     let plan = RenderPlan { files, ..RenderPlan::default() };
 
+    // The candidates of all versions share `path`, so it cannot tell them apart. Swap the roles:
+    // the version's file names the candidate, and `path` becomes a supporting file.
     let mut name = path;
     if let Some(version) = version {
         supporting_paths.remove(&version.path);
@@ -642,9 +663,14 @@ fn pick_provider<'f>(
     itself.or(sibling).or(providers.first()).copied()
 }
 
-/// Whether the files cannot be applied together. That is so if two of them define the same Redis or
-/// release, or if files in different folders define the same object and a Redis or release has or
-/// needs it.
+/// Whether the files cannot be applied together, because two of them are versions of the same
+/// thing.
+///
+/// Two files in one folder conflict if both have a Redis or a release and define the same object,
+/// as `redis-dev.yaml` and `redis-prod.yaml` do. They may still share the [`SHAREABLE_KINDS`].
+///
+/// Two files in different folders conflict more easily: if they define the same object, and either
+/// has a Redis or a release, or some Redis needs that object.
 fn are_alternatives(files: &[&PlainFile]) -> bool {
     let needed = LazyCell::new(|| {
         files.iter().flat_map(|file| &file.analysis().missing).collect::<BTreeSet<_>>()

@@ -23,8 +23,9 @@ use std::{
 pub(super) fn candidates(compose_files: &[PathBuf], trust: &Trust) -> Vec<DeploymentCandidate> {
     let root = trust.root();
     let mut projects = find_projects(compose_files, trust);
-    // The largest project comes first, so that a file that `COMPOSE_FILE` names does not also run
-    // alone.
+    // Two projects may end in the same file, and only the first of them is kept below. Sort the
+    // largest first: if `COMPOSE_FILE` names `compose.yaml:prod.yaml`, then `prod.yaml` must not
+    // also run alone.
     projects.sort_by_key(|project| Reverse(project.paths.len()));
     let included = included_files(&projects);
 
@@ -36,6 +37,8 @@ pub(super) fn candidates(compose_files: &[PathBuf], trust: &Trust) -> Vec<Deploy
         }
         let candidate = DeploymentCandidate::from_compose_files(project.paths, root);
         let is_new = seen.insert(candidate.folder());
+        // A file that another project includes is only a part of that project, unless it has a
+        // default name such as `compose.yaml`.
         let runs_by_itself =
             compose::has_default_name(candidate.path()) || !included.contains(&candidate.folder());
         if is_new && runs_by_itself {
@@ -113,6 +116,7 @@ impl<'f> ComposeTree<'f> {
         let mut own_files = vec![file.to_owned()];
         own_files.extend(compose::override_of(file, self.root));
 
+        // For a default file, `COMPOSE_FILE` in the `.env` beside it may list the files instead.
         let paths: Vec<PathBuf> = if self.default_files.contains(file) {
             compose::files_named_in_env(file, trust).unwrap_or(own_files)
         } else {
@@ -127,6 +131,7 @@ impl<'f> ComposeTree<'f> {
     fn bases(&self, fragment: &Path) -> Vec<&'f Path> {
         let changed_services = &self.services_in(fragment).changed;
 
+        // A file that changes no service is complete, and usually needs no base.
         let mut bases = Vec::new();
         if let Some(base) = self.main_base(fragment)
             && (!changed_services.is_empty() || self.is_variant_of(fragment, base))
@@ -150,12 +155,13 @@ impl<'f> ComposeTree<'f> {
     /// 4. the nearest default file in a folder above.
     fn main_base(&self, fragment: &Path) -> Option<&'f Path> {
         let siblings = self.siblings(fragment);
-        let mut folders = fragment.ancestors().skip(1);
+        // The first two ancestors are the file itself and its own folder.
+        let mut folders_above = fragment.ancestors().skip(2);
 
         overridden_sibling(fragment, &siblings)
-            .or_else(|| self.default_file_in(folders.next()?))
+            .or_else(|| self.default_file_in(fragment.parent()?))
             .or_else(|| siblings.iter().copied().find(|file| self.is_complete_base(file, fragment)))
-            .or_else(|| folders.find_map(|folder| self.default_file_in(folder)))
+            .or_else(|| folders_above.find_map(|folder| self.default_file_in(folder)))
     }
 
     /// Whether `base` needs no base itself, and may define a service that `fragment` changes.
@@ -168,7 +174,8 @@ impl<'f> ComposeTree<'f> {
     }
 
     /// Whether `base` is the default file beside `fragment`, and `fragment` only redefines its
-    /// services.
+    /// services and publishes no port. For example, a `compose.prod.yaml` that only sets other
+    /// images looks complete, but is of no use alone.
     fn is_variant_of(&self, fragment: &Path, base: &Path) -> bool {
         base.parent() == fragment.parent()
             && self.default_files.contains(base)
@@ -220,6 +227,7 @@ pub(super) fn group_arguments(paths: &[PathBuf], root: &BaseFolder) -> Vec<Vec<P
     let mut current_project: Option<usize> = None;
 
     for path in paths {
+        // A single path is always one group, whatever it holds.
         if paths.len() == 1 || !compose::is_compose_file(path, root) {
             groups.push(vec![path.clone()]);
         } else if let Some(index) = current_project

@@ -76,6 +76,7 @@ impl KustomizeReferences {
         self.helm_inputs.extend(releases.iter().flat_map(ReleaseDeclaration::paths));
 
         for base in kustomization.bases() {
+            // The current folder is the empty path, with which even `../base` starts.
             if base.starts_with(&folder) && !base.starts_with("..") {
                 self.included_subfolders.insert(base);
             }
@@ -87,24 +88,26 @@ impl KustomizeReferences {
 }
 
 impl<'t> RenderedPaths<'t> {
-    /// Reads the kustomizations and charts of `tree`, which lists the folder `top`.
-    pub(super) fn read(top: &Path, tree: &'t FolderListing, trust: &Trust) -> Self {
+    /// Reads the kustomizations and charts of `tree`, which lists `search_folder`.
+    pub(super) fn read(search_folder: &Path, tree: &'t FolderListing, trust: &Trust) -> Self {
         let kustomize = KustomizeReferences::read(&tree.kustomizations, trust);
         let mut charts: Vec<&PathBuf> =
             tree.charts.iter().filter(|chart| is_chart(chart, trust.root())).collect();
         let all_charts: BTreeSet<PathBuf> =
             charts.iter().map(|chart| files::normalize_path(chart)).collect();
 
-        let normal_top = files::normalize_path(top);
+        let normalized_search_folder = files::normalize_path(search_folder);
         let kustomizations: Vec<PathBuf> =
             tree.kustomizations.iter().map(|folder| files::normalize_path(folder)).collect();
+        // Mark each input and all folders above it. None of those folders is plain.
         let mut paths_with_inputs = BTreeSet::new();
         for input in all_charts.iter().chain(&kustomize.referenced).chain(&kustomizations) {
-            if input.starts_with(&normal_top) {
+            if input.starts_with(&normalized_search_folder) {
                 paths_with_inputs.extend(input.ancestors().map(Path::to_owned));
             }
         }
 
+        // A subchart, or a chart that a kustomization renders, is no deployment of its own.
         charts.retain(|chart| {
             !is_in_chart_subfolder(chart, &all_charts)
                 && !kustomize.helm_inputs.contains(&files::normalize_path(chart))
@@ -140,16 +143,16 @@ impl<'t> RenderedPaths<'t> {
 
     /// Returns the kustomizations, charts and values files of environments that may have a Redis.
     ///
-    /// A kustomization or chart in `top` itself is named by its file, because the folder stands
-    /// for everything in it.
+    /// A kustomization or chart is usually named by its folder. One in `search_folder` itself is
+    /// named by its file, because that folder stands for everything below it.
     pub(super) fn candidates(
         &self,
-        top: &Path,
+        search_folder: &Path,
         options: &ChartOptions,
         root: &BaseFolder,
     ) -> Vec<DeploymentCandidate> {
         let kustomizations = files::parallel_map(&self.tree.kustomizations, |folder| {
-            self.kustomization_candidate(folder, top, root)
+            self.kustomization_candidate(folder, search_folder, root)
         });
         let mut candidates: Vec<DeploymentCandidate> =
             kustomizations.into_iter().flatten().collect();
@@ -158,10 +161,13 @@ impl<'t> RenderedPaths<'t> {
             if !self.chart_may_have_redis(chart, root) {
                 continue;
             }
-            let is_named_by_file = chart == top || files::kustomization_in(chart, root).is_some();
+            // A folder that also has a kustomization would be loaded as that kustomization.
+            let is_named_by_file =
+                chart == search_folder || files::kustomization_in(chart, root).is_some();
             let path = if is_named_by_file { chart.join("Chart.yaml") } else { chart.clone() };
             candidates.push(DeploymentCandidate::new(CandidateKind::Chart, &path));
 
+            // With `--values`, the user has chosen the environment.
             if options.values.is_empty() {
                 candidates.extend(self.environment_candidates(chart, root));
             }
@@ -175,10 +181,10 @@ impl<'t> RenderedPaths<'t> {
     fn kustomization_candidate(
         &self,
         folder: &Path,
-        top: &Path,
+        search_folder: &Path,
         root: &BaseFolder,
     ) -> Option<DeploymentCandidate> {
-        let path = if folder == top {
+        let path = if folder == search_folder {
             files::kustomization_in(folder, root).unwrap_or_else(|| folder.to_owned())
         } else {
             folder.to_owned()
@@ -189,23 +195,28 @@ impl<'t> RenderedPaths<'t> {
             return None;
         }
 
-        let role = self.kustomization_role(folder, top);
+        let role = self.kustomization_role(folder, search_folder);
         Some(DeploymentCandidate {
             role,
             ..DeploymentCandidate::new(CandidateKind::Kustomization, &path)
         })
     }
 
-    fn kustomization_role(&self, folder: &Path, top: &Path) -> CandidateRole {
-        let normal_folder = files::normalize_path(folder);
-        if !self.kustomize.referenced.contains(&normal_folder) {
+    /// Decides whether a kustomization is a deployment of its own.
+    ///
+    /// One that another refers to is a base if it is below a folder such as `base`, and a part if a
+    /// kustomization above includes it. Otherwise it still stands alone, as an overlay `staging`
+    /// does on which `prod` builds.
+    fn kustomization_role(&self, folder: &Path, search_folder: &Path) -> CandidateRole {
+        let normalized_folder = files::normalize_path(folder);
+        if !self.kustomize.referenced.contains(&normalized_folder) {
             return CandidateRole::Standalone;
         }
 
-        let below_top = folder.strip_prefix(top).unwrap_or(folder);
-        if below_top.iter().any(|name| BASE_FOLDERS.iter().any(|base| name == *base)) {
+        let relative_folder = folder.strip_prefix(search_folder).unwrap_or(folder);
+        if relative_folder.iter().any(|name| BASE_FOLDERS.iter().any(|base| name == *base)) {
             CandidateRole::Base
-        } else if self.kustomize.included_subfolders.contains(&normal_folder) {
+        } else if self.kustomize.included_subfolders.contains(&normalized_folder) {
             CandidateRole::Part
         } else {
             CandidateRole::Standalone

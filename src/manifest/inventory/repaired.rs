@@ -70,16 +70,21 @@ async fn load_repaired(
     let candidate = copy.copied_candidate(original);
     let mut repairs = Vec::new();
 
+    // The last allowed repair still needs one more build.
     while repairs.len() <= MAX_REPAIRS {
         let mut deployment = candidate.load(options).await;
         match &mut deployment.loaded {
             Ok((set, releases)) => {
                 // Findings about a Helm release render it again, and by then the copy is gone.
-                if !releases.is_empty() || repairs.is_empty() {
+                let has_helm_release = !releases.is_empty();
+                // If the copy builds without any repair, it does not explain the original's error.
+                let builds_without_repair = repairs.is_empty();
+                if has_helm_release || builds_without_repair {
                     return Ok(None);
                 }
                 copy.restore_places(set, releases);
                 releases.repaired = repairs;
+                // The roles hold locations too, so find them again.
                 deployment.roles = Roles::of(set);
                 return Ok(Some(deployment));
             }
@@ -87,9 +92,11 @@ async fn load_repaired(
                 let Some(repair) = BuildRepair::for_error(error, options.root()) else {
                     return Ok(None);
                 };
+                // Map the location back before the repair is applied, because that moves lines.
                 let error = copy.with_original_paths(&repair.error);
                 let place = copy.original_place(&repair.place);
-                if !copy.apply(&repair)? {
+                let is_applied = copy.apply(&repair)?;
+                if !is_applied {
                     return Ok(None);
                 }
                 repairs.push(BuildRepair { error, place, ..repair });
@@ -184,7 +191,8 @@ impl ScratchCopy {
         let file = repair.place.file.canonicalize()?;
         let old_text = fs::read_to_string(&file)?;
         let Some(new_text) = Edit::apply(&old_text, &repair.edits) else { return Ok(false) };
-        // A kustomization can lead out of the copy by an absolute path.
+        // A kustomization can lead out of the copy by an absolute path. The file is then one of the
+        // user's own, which must not be written.
         if !file.starts_with(&self.temp_dir) {
             return Ok(false);
         }
@@ -226,6 +234,7 @@ impl ScratchCopy {
         let file =
             if self.is_absolute { absolute } else { files::relative(&self.working_dir, &absolute) };
 
+        // Undo the insertions, the newest first.
         let mut line = place.line;
         for insertion in self.insertions.iter().rev() {
             if insertion.file == *place.file {

@@ -1,8 +1,10 @@
 //! Reads a directory tree once and sorts its files into candidates.
 //!
 //! A candidate is something that may be a deployment: a kustomization, a chart, a Compose project
-//! or a group of plain manifests. Nothing is rendered here. A release is what a Flux, Argo CD or
-//! helmfile declaration installs.
+//! or a group of plain files. A plain file has manifests that are applied as they are, without
+//! kustomize or Helm. Nothing is rendered here.
+//!
+//! A release is what a Flux, Argo CD or helmfile declaration installs.
 
 use super::{
     CandidateKind, DeploymentCandidate,
@@ -42,10 +44,12 @@ pub(super) struct Scan {
     /// The objects of the plain files, kept so that no file is parsed twice.
     pub(super) parsed: BTreeMap<PathBuf, ManifestSet>,
     /// The files that declare a release from another path of the tree, and the folders above them.
+    /// Candidates at these paths are loaded before the candidates that they may install.
     pub(super) declaring_paths: BTreeSet<PathBuf>,
     /// The errors of files that cannot be read but have nothing to do with Redis.
     pub(super) skipped: Vec<String>,
-    /// Messages about anything else that was skipped.
+    /// Notes for the user on anything else that was skipped, such as a patch that no kustomization
+    /// lists.
     pub(super) remarks: Vec<String>,
     /// The files that seem to hold Helm values, but that no release, kustomization or chart reads.
     pub(super) unused_values: Vec<PathBuf>,
@@ -69,57 +73,68 @@ impl Scan {
         }
     }
 
-    /// Scans the file or folder `top`.
+    /// Scans a file or a folder.
     ///
-    /// With `allow_whole_folder`, the folder itself becomes a candidate if all of its objects can
-    /// be applied together.
+    /// `allow_whole_folder` is true for a path that the user named. The folder itself then becomes
+    /// a candidate if all of its objects can be applied together. It is false for the search of a
+    /// whole repository.
     pub(super) fn for_path(
-        top: &Path,
+        path: &Path,
         allow_whole_folder: bool,
         options: &LoadOptions,
     ) -> Result<Self, ManifestError> {
-        let root = options.root();
-        if is_one_deployment(top, root) {
-            return Ok(Self::for_single_deployment(top, options));
+        let base_folder = options.root();
+        if is_one_deployment(path, base_folder) {
+            return Ok(Self::for_single_deployment(path, options));
         }
 
-        let is_repository_root = !allow_whole_folder || top.join(".git").under(root).exists();
-        let walked = walk(top, is_repository_root, root)?;
+        let is_repository_search = !allow_whole_folder;
+        let is_repository_root =
+            is_repository_search || path.join(".git").under(base_folder).exists();
+        let walked = walk(path, is_repository_root, base_folder)?;
         let tree = &walked.listing;
-        let rendered = RenderedPaths::read(top, tree, &options.trust);
+        // The rendered paths are those that kustomize or Helm reads.
+        let rendered_paths = RenderedPaths::read(path, tree, &options.trust);
         let SortedFiles { compose_files, mut plain_files, releases, release_inputs } =
-            SortedFiles::read(top, tree, &walked.ignored, &rendered, options);
+            SortedFiles::read(path, tree, &walked.ignored, &rendered_paths, options);
 
         let counts = FileCounts {
             files: tree.files.len(),
             kustomizations: tree.kustomizations.len(),
-            charts: rendered.charts.len(),
+            charts: rendered_paths.charts.len(),
             compose_files: compose_files.len(),
         };
         let mut scan = Self { counts, ..Self::default() };
         scan.unused_values =
-            unused_values::find_unused(&tree.files, &rendered, &release_inputs, root);
+            unused_values::find_unused(&tree.files, &rendered_paths, &release_inputs, base_folder);
         scan.skip_unlisted_patches(&mut plain_files);
         scan.skipped = plain::remove_unrelated(&mut plain_files);
 
-        scan.candidates = rendered.candidates(top, &options.charts, root);
-        let is_merged = allow_whole_folder && scan.merge_plain_files(top, &plain_files, root)?;
+        scan.candidates = rendered_paths.candidates(path, &options.charts, base_folder);
+        let is_merged =
+            allow_whole_folder && scan.merge_plain_files(path, &plain_files, base_folder)?;
         if !is_merged {
-            // If there are Compose files, the name of the folder stands for those too. Plain files
-            // whose Redis is in one file or subfolder are then named after that instead.
-            let has_own_name =
-                !compose_files.is_empty() && plain::is_redis_in_one_entry(top, &plain_files);
-            let may_use_folder = allow_whole_folder && !has_own_name;
-            scan.candidates.extend(plain::candidates(top, &plain_files, &rendered, may_use_folder));
+            // With `app/compose.yaml` and `app/k8s/redis.yaml`, the name `app` would stand for the
+            // Compose project too. The plain files are then named after `app/k8s`.
+            let needs_narrower_name =
+                !compose_files.is_empty() && plain::is_redis_in_one_entry(path, &plain_files);
+            let may_use_folder = allow_whole_folder && !needs_narrower_name;
+            scan.candidates.extend(plain::candidates(
+                path,
+                &plain_files,
+                &rendered_paths,
+                may_use_folder,
+            ));
         }
         scan.mark_declared_candidates(&releases);
         scan.candidates.extend(projects::candidates(&compose_files, &options.trust));
         scan.add_unreadable_folders(&walked.unreadable_folders, &compose_files, options);
 
-        // The files of `--with` may have the Redis that the plain files lack.
+        // The option `--with` adds manifests from elsewhere, and the Redis may be in those. So a
+        // folder whose plain files have no Redis is still loaded.
         let may_get_redis = !options.charts.with.is_empty() && !plain_files.is_empty();
         if allow_whole_folder && scan.candidates.is_empty() && may_get_redis {
-            return Ok(Self::with_named_candidate(DeploymentCandidate::from_path(top, options)));
+            return Ok(Self::with_named_candidate(DeploymentCandidate::from_path(path, options)));
         }
 
         scan.parsed = plain_files.into_iter().filter_map(PlainFile::into_parsed).collect();
@@ -132,23 +147,29 @@ impl Scan {
 
     /// Scans a path that is one deployment. Only a chart is searched, for unused values files.
     fn for_single_deployment(path: &Path, options: &LoadOptions) -> Self {
-        let root = options.root();
+        let base_folder = options.root();
         let mut scan = Self::with_named_candidate(DeploymentCandidate::from_path(path, options));
 
         let is_repository_root = false;
         // Errors are ignored here: loading the chart reports the files that it cannot read.
-        if path.join("Chart.yaml").under(root).is_file()
-            && let Ok(walked) = walk(path, is_repository_root, root)
+        if path.join("Chart.yaml").under(base_folder).is_file()
+            && let Ok(walked) = walk(path, is_repository_root, base_folder)
         {
             let tree = &walked.listing;
-            let rendered = RenderedPaths::read(path, tree, &options.trust);
-            scan.unused_values =
-                unused_values::find_unused(&tree.files, &rendered, &BTreeSet::new(), root);
+            let rendered_paths = RenderedPaths::read(path, tree, &options.trust);
+            scan.unused_values = unused_values::find_unused(
+                &tree.files,
+                &rendered_paths,
+                &BTreeSet::new(),
+                base_folder,
+            );
         }
         scan
     }
 
-    /// Removes the files that only patch a Redis, and adds a remark for each.
+    /// Removes the files that only patch a Redis, and adds a remark for each. An example is a
+    /// Deployment with a Redis image but no selector or pod labels. Such a file is among the plain
+    /// files because no kustomization lists it.
     fn skip_unlisted_patches(&mut self, plain_files: &mut Vec<PlainFile>) {
         for patch in plain_files.extract_if(.., |file| file.is_patch() && file.has_redis()) {
             self.remarks.push(format!(
@@ -158,15 +179,19 @@ impl Scan {
         }
     }
 
-    /// Merges the plain files into the only kustomization or chart, so that `top` is one candidate.
+    /// Merges the plain files into the only kustomization or chart, so that `scanned_folder` is one
+    /// candidate. For example, `deploy/secret.yaml` is then loaded together with the chart in
+    /// `deploy/redis/`.
+    ///
     /// Returns `false`, and changes nothing, if that is not possible or the files have a Redis of
     /// their own.
     fn merge_plain_files(
         &mut self,
-        top: &Path,
+        scanned_folder: &Path,
         plain_files: &[PlainFile],
-        root: &BaseFolder,
+        base_folder: &BaseFolder,
     ) -> Result<bool, ManifestError> {
+        // A standalone candidate is one that no other candidate applies. There must be exactly one.
         let mut standalone = self
             .candidates
             .iter_mut()
@@ -174,38 +199,43 @@ impl Scan {
         let (Some(candidate), None) = (standalone.next(), standalone.next()) else {
             return Ok(false);
         };
-        let folder = candidate.path().to_owned();
+        let candidate_folder = candidate.path().to_owned();
 
         let extra_files: Vec<PathBuf> = plain_files
             .iter()
-            .filter(|file| !file.path.starts_with(&folder) && !plain::is_example(top, &file.path))
+            .filter(|file| {
+                !file.path.starts_with(&candidate_folder)
+                    && !plain::is_example(scanned_folder, &file.path)
+            })
             .map(|file| file.path.clone())
             .collect();
-        if !folder.under(root).is_dir() || extra_files.is_empty() {
+        if !candidate_folder.under(base_folder).is_dir() || extra_files.is_empty() {
             return Ok(false);
         }
 
-        let would_be_lost = |file: &PlainFile| {
-            !file.is_supporting() && extra_files.binary_search(&file.path).is_err()
-        };
+        // After a merge, the plain files get no candidates of their own. That would lose a file
+        // such as `examples/release.yaml`, which deploys something and is not merged.
+        let is_merged = |file: &PlainFile| extra_files.binary_search(&file.path).is_ok();
+        let would_be_lost = |file: &PlainFile| !file.is_supporting() && !is_merged(file);
         if plain_files.iter().any(|file| file.has_redis() || would_be_lost(file)) {
             return Ok(false);
         }
 
         let mut plan = if candidate.kind == CandidateKind::Chart {
-            plan_for_chart(&folder, root)?
+            plan_for_chart(&candidate_folder, base_folder)?
         } else {
-            RenderPlan { kustomizations: vec![folder], ..RenderPlan::default() }
+            RenderPlan { kustomizations: vec![candidate_folder], ..RenderPlan::default() }
         };
         plan.files.extend(extra_files);
         *candidate = DeploymentCandidate {
             plan: Some(plan),
-            ..DeploymentCandidate::new(candidate.kind, top)
+            ..DeploymentCandidate::new(candidate.kind, scanned_folder)
         };
         Ok(true)
     }
 
-    /// Marks the candidates that are installed by a release which is declared outside of them.
+    /// Marks the candidates that are installed by a release which is declared outside of them. For
+    /// example, a Flux Kustomization in `clusters/prod.yaml` may install the folder `apps/redis`.
     fn mark_declared_candidates(&mut self, releases: &[ReleaseDeclaration]) {
         let mut installed_paths = BTreeSet::new();
         for release in releases {
@@ -227,8 +257,8 @@ impl Scan {
 
     /// Adds a candidate for each unreadable folder, because it may hold a Redis.
     ///
-    /// A folder that a Compose service mounts only gets a remark: containers write their data as
-    /// other users.
+    /// A folder that a Compose service mounts, such as `./data`, only gets a remark. It is normal
+    /// that such a folder cannot be read, because containers write their data as other users.
     fn add_unreadable_folders(
         &mut self,
         folders: &[PathBuf],
@@ -279,6 +309,7 @@ impl Scan {
 /// Whether a release installs the candidate itself or, for a standalone candidate that is not a
 /// chart, a folder above it.
 fn is_installed(candidate: &DeploymentCandidate, installed_paths: &BTreeSet<PathBuf>) -> bool {
+    // The ancestors of a relative path end with the empty path, which does not count.
     let is_listed = |path: &Path| !path.as_os_str().is_empty() && installed_paths.contains(path);
     let folder = candidate.folder();
 
@@ -289,6 +320,7 @@ fn is_installed(candidate: &DeploymentCandidate, installed_paths: &BTreeSet<Path
     }
 }
 
+/// How much a scan has searched, for the message that it found no Redis.
 #[derive(Default)]
 struct FileCounts {
     files: usize,
@@ -333,16 +365,16 @@ struct SortedFiles {
 impl SortedFiles {
     /// Reads all files of `tree`. `ignored` has the files that git ignores.
     fn read(
-        top: &Path,
+        scanned_folder: &Path,
         tree: &FolderListing,
         ignored: &HashSet<PathBuf>,
-        rendered: &RenderedPaths<'_>,
+        rendered_paths: &RenderedPaths<'_>,
         options: &LoadOptions,
     ) -> Self {
         let scanned_files = files::parallel_map(&tree.files, |path| {
-            ScannedFile::read(path, ignored, rendered, options)
+            ScannedFile::read(path, ignored, rendered_paths, options)
         });
-        let helmfiles = helmfiles_in(top, &tree.files, options.root());
+        let helmfiles = helmfiles_in(scanned_folder, &tree.files, options.root());
 
         let mut compose_files = Vec::new();
         let mut plain_files = Vec::new();
@@ -372,6 +404,7 @@ impl SortedFiles {
     }
 }
 
+/// The result of reading one file of the tree.
 struct ScannedFile {
     class: FileClass,
     /// The documents of the file if it may declare a release, otherwise empty.
@@ -382,7 +415,7 @@ impl ScannedFile {
     fn read(
         path: &Path,
         ignored: &HashSet<PathBuf>,
-        rendered: &RenderedPaths<'_>,
+        rendered_paths: &RenderedPaths<'_>,
         options: &LoadOptions,
     ) -> Self {
         let text = files::read_text(path, options.root());
@@ -392,7 +425,7 @@ impl ScannedFile {
             }
             _ => Vec::new(),
         };
-        let class = classify(path, text, ignored.contains(path), rendered, options);
+        let class = classify(path, text, ignored.contains(path), rendered_paths, options);
         Self { class, declarations }
     }
 }
@@ -408,19 +441,20 @@ fn classify(
     path: &Path,
     text: Result<String, ManifestError>,
     is_ignored: bool,
-    rendered: &RenderedPaths<'_>,
+    rendered_paths: &RenderedPaths<'_>,
     options: &LoadOptions,
 ) -> FileClass {
     if let Ok(text) = &text
-        && is_compose_file(path, text, rendered, options.root())
+        && is_compose_file(path, text, rendered_paths, options.root())
     {
         return if is_ignored { FileClass::Other } else { FileClass::Compose(path.to_owned()) };
     }
-    if rendered.owns(path) || is_helmfile(path) {
+    if rendered_paths.owns(path) || is_helmfile(path) {
         return FileClass::Other;
     }
 
-    // An ignored file is no deployment itself, but it may add objects to one.
+    // A file that git ignores is never a deployment itself. It is kept if it only adds objects to
+    // one, as a `secret.yaml` does.
     match PlainFile::parse(path, text, options) {
         Some(file) if !is_ignored || file.is_supporting() => FileClass::Plain(file),
         _ => FileClass::Other,
@@ -430,10 +464,10 @@ fn classify(
 fn is_compose_file(
     path: &Path,
     text: &str,
-    rendered: &RenderedPaths<'_>,
-    root: &BaseFolder,
+    rendered_paths: &RenderedPaths<'_>,
+    base_folder: &BaseFolder,
 ) -> bool {
     let is_compose_by_content =
-        is_compose(text) && !rendered.owns(path) && !is_values_file(path, root);
+        is_compose(text) && !rendered_paths.owns(path) && !is_values_file(path, base_folder);
     is_compose_by_content || compose::is_named_for_compose(path, text)
 }

@@ -1,7 +1,8 @@
 //! Lists the candidates of one version of a repository without loading them. A candidate is a group
 //! of files that may deploy a Redis, such as a kustomization or a chart.
 //!
-//! `gate` uses the list to load only the candidates that a change can affect.
+//! The command `gate`, which compares two versions, uses the list to load only the candidates that
+//! a change can affect.
 
 use super::{
     CandidateKind, DeploymentCandidate, DiscoveredDeployment, OnBuildError,
@@ -30,7 +31,9 @@ pub(crate) struct Survey {
     /// The candidates by name. The name is the candidate's path, or the path that the user gave if
     /// that has only one candidate.
     pub(crate) candidates: BTreeMap<String, DeploymentCandidate>,
-    /// The files that declare a release from another path, and the folders above them.
+    /// The files in which Flux, Argo CD or helmfile is set up to install another path, and the
+    /// folders above them. Candidates at these paths are loaded before the ones that they may
+    /// install.
     declaring_paths: BTreeSet<PathBuf>,
 }
 
@@ -57,6 +60,8 @@ impl Survey {
     ) -> Result<(), ManifestError> {
         for group in named::groups(paths, options) {
             let mut scan = Scan::for_arguments(&group, options)?;
+            // Leave out the bases and parts of kustomizations, which are loaded through those.
+            // `Declared` means that Flux, Argo CD or helmfile installs the candidate.
             scan.candidates.retain(|candidate| {
                 matches!(candidate.role, CandidateRole::Standalone | CandidateRole::Declared)
             });
@@ -78,9 +83,9 @@ impl Survey {
         &mut self,
         path: &Path,
         mut candidate: DeploymentCandidate,
-        root: &BaseFolder,
+        base_folder: &BaseFolder,
     ) {
-        if let Some(override_file) = compose::override_of(path, root)
+        if let Some(override_file) = compose::override_of(path, base_folder)
             && candidate.paths.len() == 1
         {
             candidate.has_default_override = true;
@@ -102,6 +107,7 @@ impl Survey {
         names: &BTreeSet<String>,
         options: &LoadOptions,
     ) -> Vec<DiscoveredDeployment> {
+        // `load_all` takes its candidates from a scan, so build one that has only the wanted ones.
         let mut scan = Scan::default();
         let mut names_by_path: BTreeMap<&Path, &String> = BTreeMap::new();
         for (name, candidate) in &self.candidates {
@@ -112,8 +118,11 @@ impl Survey {
         }
         scan.declaring_paths.clone_from(&self.declaring_paths);
 
+        // Also load the candidates that Flux, Argo CD or helmfile installs.
         let loads_declared = true;
         let loaded = load_all(&mut scan, OnBuildError::Stop, loads_declared, options).await;
+        // A chart that is incomplete with its default values is dropped if it was also loaded with
+        // a values file.
         let mut deployments = without_bare_charts(loaded, options.root());
         for deployment in &mut deployments {
             let name = names_by_path[deployment.candidate.path()].clone();
@@ -123,9 +132,9 @@ impl Survey {
     }
 
     /// Returns every chart of the repository, with or without a Redis.
-    pub(crate) fn charts(root: &BaseFolder) -> Result<Vec<PathBuf>, ManifestError> {
+    pub(crate) fn charts(base_folder: &BaseFolder) -> Result<Vec<PathBuf>, ManifestError> {
         let is_repository_root = true;
-        let tree = walk(Path::new("."), is_repository_root, root)?.listing;
+        let tree = walk(Path::new("."), is_repository_root, base_folder)?.listing;
         Ok(tree.charts.iter().map(|chart| files::normalize_path(chart)).collect())
     }
 }
@@ -144,6 +153,7 @@ impl DeploymentCandidate {
         if self.kind == CandidateKind::Compose {
             return self.sources(options).into_iter().collect();
         }
+        // A values file such as `values-prod.yaml` is loaded together with its chart.
         match self.chart_of_values(options.root()) {
             Some(chart) => vec![chart, self.folder()],
             None => vec![self.folder()],
@@ -152,25 +162,31 @@ impl DeploymentCandidate {
 
     /// Returns the chart's folder, if this candidate is a chart with its default values.
     pub(crate) fn bare_chart(&self, options: &LoadOptions) -> Option<PathBuf> {
-        let root = options.root();
-        if self.kind != CandidateKind::Chart || self.chart_of_values(root).is_some() {
+        let base_folder = options.root();
+        let is_values_file = self.chart_of_values(base_folder).is_some();
+        if self.kind != CandidateKind::Chart || is_values_file {
             return None;
         }
-        self.roots(options).into_iter().find(|path| path.join("Chart.yaml").under(root).is_file())
+        self.roots(options)
+            .into_iter()
+            .find(|path| path.join("Chart.yaml").under(base_folder).is_file())
     }
 
     /// Whether a part of the candidate is in another repository. Its own files then cannot show
     /// that it has no Redis.
     pub(crate) fn has_remote_part(&self, options: &LoadOptions) -> bool {
-        let root = options.root();
+        let base_folder = options.root();
         self.roots(options).iter().any(|folder| {
-            chart_has_remote_dependency(folder, root) || kustomization_has_remote_part(folder, root)
+            chart_has_remote_dependency(folder, base_folder)
+                || kustomization_has_remote_part(folder, base_folder)
         })
     }
 }
 
-fn chart_has_remote_dependency(folder: &Path, root: &BaseFolder) -> bool {
-    let Ok(chart_yaml) = files::read_text(&folder.join("Chart.yaml"), root) else { return false };
+fn chart_has_remote_dependency(folder: &Path, base_folder: &BaseFolder) -> bool {
+    let Ok(chart_yaml) = files::read_text(&folder.join("Chart.yaml"), base_folder) else {
+        return false;
+    };
     let metadata = yaml::embedded(&chart_yaml).unwrap_or_default();
     list(&metadata, "/dependencies")
         .iter()
@@ -179,8 +195,8 @@ fn chart_has_remote_dependency(folder: &Path, root: &BaseFolder) -> bool {
 }
 
 /// Whether the kustomization, or one that it builds on, has a remote base or `helmCharts`.
-fn kustomization_has_remote_part(folder: &Path, root: &BaseFolder) -> bool {
-    let Ok(kustomizations) = Kustomization::read_all(folder, root) else { return false };
+fn kustomization_has_remote_part(folder: &Path, base_folder: &BaseFolder) -> bool {
+    let Ok(kustomizations) = Kustomization::read_all(folder, base_folder) else { return false };
     kustomizations.iter().any(|kustomization| {
         kustomization.remote_base().is_some() || kustomization.object.at("/helmCharts").is_some()
     })

@@ -90,9 +90,11 @@ fn fill_daemon_set(object: &mut Value) {
 }
 
 fn fill_job(job: &mut Value) {
+    // A Job that sets only `parallelism` has no fixed number of completions.
     if !has(job, "/spec/parallelism") {
         set_default(job, "/spec/completions", json!(1));
     }
+    // A Job without labels gets those of its pod template.
     if let Some(labels) = job.pointer("/spec/template/metadata/labels").cloned() {
         set_default(job, "/metadata/labels", labels);
     }
@@ -100,7 +102,9 @@ fn fill_job(job: &mut Value) {
 }
 
 fn fill_stateful_set(object: &mut Value) {
-    // A strategy with an explicit type gets no `rollingUpdate`, so it can later become `OnDelete`.
+    // `rollingUpdate` is added only together with the default type. A manifest that says
+    // `type: RollingUpdate` gets none, so it can later change to `OnDelete`, which forbids that
+    // field.
     if text(object, "/spec/updateStrategy/type").is_empty() {
         let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": {} });
         fill_missing(object, json!({ "spec": { "updateStrategy": strategy } }));
@@ -218,7 +222,8 @@ fn fill_pod_spec(object: &mut Value, pointer: &str) {
 
 /// Sets each missing resource request to its limit.
 ///
-/// Only pods get this default. In a template, the request would stay when the limit is lowered.
+/// Only pods get this default, and not the pod templates of workloads. A template would keep the
+/// filled-in request when its limit is lowered later, and the request would then exceed the limit.
 fn default_requests_to_limits(pod: &mut Value) {
     for containers_pointer in ["/spec/containers", "/spec/initContainers"] {
         for container in items_mut(pod.pointer_mut(containers_pointer)) {
@@ -265,7 +270,8 @@ fn is_latest_image(image: &str) -> bool {
 }
 
 fn fill_probe(probe: &mut Value) {
-    // A setting of 0 counts as unset.
+    // A setting such as `periodSeconds: 0` counts as unset, so remove it and let it get its
+    // default.
     map_mut(probe).retain(|_, value| *value != 0);
 
     let defaults = json!({
@@ -290,9 +296,9 @@ fn fill_volume(volume: &mut Value) {
         set_default(volume, "/hostPath/type", json!(""));
     }
 
-    // A volume with nothing but a name is an `emptyDir`.
-    let has_source = volume.as_object().is_some_and(|fields| fields.len() > 1);
-    if !has_source || volume.get("emptyDir").is_some_and(Value::is_null) {
+    // A volume with nothing but a name is an `emptyDir`. So is one with `emptyDir:` and no value.
+    let has_more_than_name = volume.as_object().is_some_and(|fields| fields.len() > 1);
+    if !has_more_than_name || volume.get("emptyDir").is_some_and(Value::is_null) {
         set(volume, "/emptyDir", json!({}));
     }
 }

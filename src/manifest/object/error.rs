@@ -211,11 +211,12 @@ impl ManifestError {
     }
 }
 
-/// Returns the advice to append to the message for an I/O error; empty if there is none. The error
-/// itself is printed after it.
+/// Returns the text that follows `cannot read PATH` in the message for an I/O error; empty if there
+/// is no advice. The error itself is printed after it.
 fn remedy(cause: &std::io::Error) -> &'static str {
     match cause.kind() {
         ErrorKind::PermissionDenied => "; allow your user to read it, such as with `chmod -R u+rX`",
+        // A path that does not exist at all is reported as `Missing`, so this one is a broken link.
         ErrorKind::NotFound => ", a link that leads nowhere; remove or fix the link",
         _ if cause.raw_os_error() == Some(ELOOP) => {
             ", a link that leads back to itself; remove or fix the link"

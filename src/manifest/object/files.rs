@@ -1,8 +1,8 @@
 //! File system helpers for manifests: reads files up to a size limit, lists folders and normalizes
 //! paths. YAML files are recognized by their names only.
 //!
-//! Paths are relative to a [`BaseFolder`], the current folder or a copy of it. `path.under(root)`
-//! gives the path for the operating system.
+//! Paths are relative to a [`BaseFolder`], the current folder or a copy of it.
+//! `path.under(base_folder)` gives the path for the operating system.
 
 use super::encoding;
 use crate::{
@@ -46,7 +46,7 @@ pub fn standard_input() -> io::Result<Vec<u8>> {
 /// Returns the text of a file or of standard input. Fails if it is larger than [`MAX_MIB`].
 pub(in crate::manifest) fn read_text(
     path: &Path,
-    root: &BaseFolder,
+    base_folder: &BaseFolder,
 ) -> Result<String, ManifestError> {
     let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
     let too_large = || ManifestError::TooLarge { path: path.to_owned(), limit_mib: MAX_MIB };
@@ -54,15 +54,16 @@ pub(in crate::manifest) fn read_text(
     let bytes = if path == Path::new(STANDARD_INPUT) {
         standard_input().map_err(unreadable)?
     } else {
-        let metadata = fs::metadata(path.under(root)).map_err(unreadable)?;
+        let metadata = fs::metadata(path.under(base_folder)).map_err(unreadable)?;
         if !metadata.is_file() {
             return Err(ManifestError::NotAFile { path: path.to_owned() });
         }
         if metadata.len() > MAX_BYTES {
             return Err(too_large());
         }
-        File::open(path.under(root)).and_then(read_limited).map_err(unreadable)?
+        File::open(path.under(base_folder)).and_then(read_limited).map_err(unreadable)?
     };
+    // The size of standard input is known only after reading it.
     if bytes.len() as u64 > MAX_BYTES {
         return Err(too_large());
     }
@@ -93,35 +94,36 @@ pub(in crate::manifest) struct FolderListing {
 
 /// Lists a folder recursively. Hidden folders and links to folders are not entered.
 pub(in crate::manifest) fn walk(
-    top: &Path,
-    root: &BaseFolder,
+    start_folder: &Path,
+    base_folder: &BaseFolder,
 ) -> Result<FolderListing, ManifestError> {
-    walk_filtered(top, root, |path, is_folder| !is_folder || !is_hidden(path))
+    walk_filtered(start_folder, base_folder, |path, is_folder| !is_folder || !is_hidden(path))
 }
 
 /// Lists a folder recursively, with only the subfolders and manifest files for which
 /// `is_wanted(path, is_folder)` is true. Links to folders are not entered.
 pub(in crate::manifest) fn walk_filtered(
-    top: &Path,
-    root: &BaseFolder,
+    start_folder: &Path,
+    base_folder: &BaseFolder,
     is_wanted: impl Fn(&Path, bool) -> bool,
 ) -> Result<FolderListing, ManifestError> {
     let mut listing = FolderListing::default();
-    let mut pending_folders = vec![top.to_owned()];
+    let mut pending_folders = vec![start_folder.to_owned()];
 
     while let Some(folder) = pending_folders.pop() {
         let unreadable = |cause| ManifestError::Unreadable { path: folder.clone(), cause };
-        for entry in fs::read_dir(folder.under(root)).map_err(unreadable)? {
+        for entry in fs::read_dir(folder.under(base_folder)).map_err(unreadable)? {
             let entry = entry.map_err(unreadable)?;
             let file_type = entry.file_type().map_err(unreadable)?;
             let path = folder.join(entry.file_name());
 
             if file_type.is_dir() {
-                if is_wanted(&path, true) {
+                if is_wanted(&path, /* is_folder */ true) {
                     pending_folders.push(path);
                 }
             } else if is_manifest_name(&path) {
-                if is_wanted(&path, false) && resolves_to_file(&path, root)? {
+                if is_wanted(&path, /* is_folder */ false) && resolves_to_file(&path, base_folder)?
+                {
                     listing.files.push(path);
                 }
             } else if has_extension(&path, &["md", "markdown"]) {
@@ -129,10 +131,10 @@ pub(in crate::manifest) fn walk_filtered(
             }
         }
 
-        if kustomization_in(&folder, root).is_some() {
+        if kustomization_in(&folder, base_folder).is_some() {
             listing.kustomizations.push(folder.clone());
         }
-        if folder.join("Chart.yaml").under(root).is_file() {
+        if folder.join("Chart.yaml").under(base_folder).is_file() {
             listing.charts.push(folder);
         }
     }
@@ -145,9 +147,9 @@ pub(in crate::manifest) fn walk_filtered(
 }
 
 /// Whether the path is a regular file or a link to one. A broken link is an error, unless it is
-/// hidden: the lock files of editors are such links.
-fn resolves_to_file(path: &Path, root: &BaseFolder) -> Result<bool, ManifestError> {
-    match fs::metadata(path.under(root)) {
+/// hidden: an editor's lock file, such as `.#redis.yaml`, is a broken link on purpose.
+fn resolves_to_file(path: &Path, base_folder: &BaseFolder) -> Result<bool, ManifestError> {
+    match fs::metadata(path.under(base_folder)) {
         Ok(metadata) => Ok(metadata.is_file()),
         Err(_) if is_hidden(path) => Ok(false),
         Err(cause) => Err(ManifestError::Unreadable { path: path.to_owned(), cause }),
@@ -169,8 +171,11 @@ fn has_extension(path: &Path, extensions: &[&str]) -> bool {
 }
 
 /// Returns the kustomization file of a folder, if it has one.
-pub(crate) fn kustomization_in(folder: &Path, root: &BaseFolder) -> Option<PathBuf> {
-    KUSTOMIZATION_NAMES.iter().map(|name| folder.join(name)).find(|path| path.under(root).is_file())
+pub(crate) fn kustomization_in(folder: &Path, base_folder: &BaseFolder) -> Option<PathBuf> {
+    KUSTOMIZATION_NAMES
+        .iter()
+        .map(|name| folder.join(name))
+        .find(|path| path.under(base_folder).is_file())
 }
 
 /// Whether the path has the name of a kustomization file.

@@ -4,7 +4,8 @@ use crate::base::products;
 use std::fmt;
 
 /// Words that may stand beside `redis` in the name of a server. The empty word is included because
-/// splitting a name yields it between two digits or separators.
+/// a name is split at every character that is not a letter, so `redis-1` gives `redis` and two
+/// empty words.
 const SERVER_ROLES: [&str; 13] = [
     "", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db",
     "store", "queue", "cluster",
@@ -62,7 +63,7 @@ pub struct ImageRef {
 pub(crate) enum ImageFamily {
     Redis,
     Valkey,
-    /// `redis/redis-stack` and its server.
+    /// `redis/redis-stack` and `redis/redis-stack-server`.
     Stack,
     Bitnami,
 }
@@ -105,7 +106,8 @@ impl ImageRef {
         self.repository.rsplit('/').nth(1)
     }
 
-    /// Whether one of these owners publishes the image. Without an owner, the tag decides.
+    /// Whether one of these owners publishes the image. A name in a private registry, such as
+    /// `registry.example.com/redis:7`, may have no owner. It counts if its tag looks official.
     fn is_published_by(&self, owners: &[&str]) -> bool {
         match self.repository_owner() {
             Some(owner) => owners.contains(&owner),
@@ -128,8 +130,10 @@ impl ImageRef {
     /// same name.
     fn has_official_tag(&self) -> bool {
         match &self.tag {
-            // The range holds the plausible major versions of Redis.
+            // Official tags look like `alpine` or `7.2`. The range holds the plausible major
+            // versions of Redis, so it excludes an in-house tag such as `1.0` or `2024.1`.
             Some(tag) => tag.starts_with("alpine") || matches!(self.major(), Some(3..=20)),
+            // An image without a tag counts only if it is pinned by a digest.
             None => self.digest.is_some(),
         }
     }
@@ -154,7 +158,7 @@ impl ImageRef {
             None => (text, None),
         };
 
-        // A colon before the last slash belongs to the registry's port.
+        // In `localhost:5000/redis`, the colon belongs to the registry's port and starts no tag.
         let (name, tag) = match name_and_tag.rsplit_once(':') {
             Some((name, tag)) if !tag.contains('/') => (name, Some(tag.to_owned())),
             _ => (name_and_tag, None),

@@ -1,8 +1,8 @@
 //! Indexes a manifest set (the Kubernetes objects of one deployment), so that objects can be found
 //! by name, kind or label without a scan of the whole set.
 //!
-//! A workload is any object that runs pods. A "selector" here is an object that selects pods by
-//! their labels: a Service, a PodDisruptionBudget or a NetworkPolicy.
+//! A workload is any object that runs pods. A "selecting object" is one that selects pods by their
+//! labels: a Service, a PodDisruptionBudget or a NetworkPolicy.
 
 use super::{
     json::{map, text},
@@ -74,7 +74,7 @@ impl<'s> ObjectIndex<'s> {
         for (position, object) in set.objects.iter().enumerate() {
             index.insert_object(position, object);
         }
-        // Selectors come second, because they look up the workloads.
+        // The selecting objects come second, because they look up the workloads.
         for object in &set.objects {
             if matches!(object.kind(), "Service" | "PodDisruptionBudget" | "NetworkPolicy") {
                 index.insert_selector(object);
@@ -98,14 +98,16 @@ impl<'s> ObjectIndex<'s> {
         self.workloads_by_label.entry(whole_namespace).or_default().push(workload);
     }
 
-    fn insert_selector(&mut self, selector: &'s Object) {
-        let workloads = self.selectable_workloads(selector);
+    /// Lists a Service, PodDisruptionBudget or NetworkPolicy under each workload that it may
+    /// select.
+    fn insert_selector(&mut self, selecting_object: &'s Object) {
+        let workloads = self.selectable_workloads(selecting_object);
         let mut keys: Vec<BorrowedKey<'s>> =
             workloads.iter().map(|workload| workload.object.borrowed_key()).collect();
         keys.dedup();
 
         for key in keys {
-            self.selectors_by_workload.entry(key).or_default().push(selector);
+            self.selectors_by_workload.entry(key).or_default().push(selecting_object);
         }
     }
 
@@ -128,8 +130,11 @@ impl<'s> ObjectIndex<'s> {
         self.named(&key.kind, &key.namespace, &key.name)
     }
 
-    /// Returns the objects in the namespace of `referrer` that `value` names. Each entry of
-    /// `name_fields` is a kind, and the pointer at which `value` may name an object of that kind.
+    /// Returns the objects in the namespace of `referrer` that `value` names.
+    ///
+    /// Each entry of `name_fields` is a kind, and the pointer at which `value` may name an object
+    /// of that kind. If `value` is a volume, for example, one entry is
+    /// `("Secret", "/secret/secretName")`.
     pub(in crate::manifest) fn referenced_objects(
         &self,
         referrer: &Object,
@@ -149,41 +154,47 @@ impl<'s> ObjectIndex<'s> {
 
     /// Returns the workloads that a Service, PodDisruptionBudget or NetworkPolicy may select.
     ///
-    /// These are the workloads with the rarest label of its selector, so the caller must still
-    /// check the whole selector.
-    pub(crate) fn selectable_workloads(&self, selector: &'s Object) -> &[Workload<'s>] {
-        let labels_pointer = match selector.kind() {
-            "Service" if map(&selector.json, "/spec/selector").is_empty() => return &[],
+    /// This only narrows the search, and the caller must still check the whole selector. Of the
+    /// labels that the selector asks for, it takes the one that the fewest workloads have, and
+    /// returns those workloads. If there is no such label, it returns all workloads of the
+    /// namespace.
+    pub(crate) fn selectable_workloads(&self, selecting_object: &'s Object) -> &[Workload<'s>] {
+        let labels_pointer = match selecting_object.kind() {
+            "Service" if map(&selecting_object.json, "/spec/selector").is_empty() => return &[],
             "Service" => "/spec/selector",
             "NetworkPolicy" => "/spec/podSelector/matchLabels",
             _ => "/spec/selector/matchLabels",
         };
-        let namespace = selector.namespace();
+        let namespace = selecting_object.namespace();
 
-        // No pod template has the labels that identify one pod of a StatefulSet.
-        let rarest = map(&selector.json, labels_pointer)
+        // The labels with a pod's name and index are skipped. The StatefulSet controller adds them
+        // to each pod, so a search of the pod templates for them would find nothing.
+        let with_rarest_label = map(&selecting_object.json, labels_pointer)
             .iter()
             .filter(|(name, _)| *name != POD_NAME_LABEL && *name != POD_INDEX_LABEL)
             .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)))
             .map(|label| self.workloads_with(&LabelKey { namespace, label: Some(label) }))
             .min_by_key(|workloads| workloads.len());
-        rarest.unwrap_or_else(|| self.workloads_with(&LabelKey { namespace, label: None }))
+        with_rarest_label
+            .unwrap_or_else(|| self.workloads_with(&LabelKey { namespace, label: None }))
     }
 
     fn workloads_with(&self, key: &LabelKey<'s>) -> &[Workload<'s>] {
         self.workloads_by_label.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the objects of a kind that have the workload among their
-    /// [`Self::selectable_workloads`].
+    /// Returns the Services, PodDisruptionBudgets or NetworkPolicies, according to `kind`, that may
+    /// select the workload. As with [`Self::selectable_workloads`], the caller must still check the
+    /// whole selector.
     pub(crate) fn selectors<'i>(
         &'i self,
         kind: &'i str,
         workload: &Workload<'i>,
     ) -> impl Iterator<Item = &'i Object> + use<'i> {
         let key = workload.object.borrowed_key();
-        let selectors: &[&Object] = self.selectors_by_workload.get(&key).map_or(&[], Vec::as_slice);
-        selectors.iter().copied().filter(move |object| object.kind() == kind)
+        let selecting_objects: &[&Object] =
+            self.selectors_by_workload.get(&key).map_or(&[], Vec::as_slice);
+        selecting_objects.iter().copied().filter(move |object| object.kind() == kind)
     }
 }
 
@@ -206,7 +217,8 @@ pub(in crate::manifest) fn selected_pod_labels(
         return None;
     }
 
-    // A pod name shows which StatefulSet is meant, even if that does not have the pod yet.
+    // A Service for the pod `redis-3` belongs to the StatefulSet `redis`, even if that has only two
+    // replicas so far. So for a pod name, compute the labels that this pod would have.
     let labels_of_pods = match wanted_labels.get(POD_NAME_LABEL) {
         Some(pod_name) => {
             let (_, ordinal) = pod_name.as_str()?.rsplit_once('-')?;

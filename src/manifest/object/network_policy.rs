@@ -1,8 +1,9 @@
 //! Decides from the manifests which connections NetworkPolicies allow.
 //!
-//! The rules of `check`, the explanations of failed steps and the packet filter of the local pod
-//! runtime all use this module. A [`PolicyPod`] is a pod as a policy sees it: its namespace, labels
-//! and spec.
+//! The rules of the `check` command, the explanations of failed steps and the packet filter of the
+//! local pod runtime all use this module. A [`PolicyPod`] is a pod as a policy sees it: its
+//! namespace, labels and spec. A policy *isolates* a pod if it selects it, so that only the
+//! connections which a rule allows get through. A *peer* is an entry of a rule's `from` or `to`.
 //!
 //! A *plugin policy* is one that Kubernetes does not define, such as one of Cilium or Calico. No
 //! test run enforces those, so they can leave a connection undecided.
@@ -170,8 +171,10 @@ impl<'a> PolicyPod<'a> {
     /// Whether a plugin policy may isolate this pod's egress, while no policy allows DNS.
     fn may_lose_dns_by_plugin(&self, index: &'a ObjectIndex<'_>) -> bool {
         let effect = self.plugin_effect_on_dns(index);
-        effect.isolates != Match::No
-            && effect.allows == Match::No
+        let plugin_may_isolate = effect.isolates != Match::No;
+        let no_plugin_allows_dns = effect.allows == Match::No;
+        plugin_may_isolate
+            && no_plugin_allows_dns
             && !may_allow_dns(&self.isolating_policies(index, Direction::Egress))
     }
 
@@ -179,6 +182,7 @@ impl<'a> PolicyPod<'a> {
         let dns_query = Traffic {
             direction: Direction::Egress,
             own_pod: self,
+            // `None` stands for the cluster's DNS server.
             peer: None,
             protocol: "UDP",
             port: DNS_PORT,
@@ -213,8 +217,10 @@ impl<'a> PolicyPod<'a> {
 
     /// Whether the peer of a rule matches this pod. `Maybe` if that depends on the cluster.
     fn matches_peer(&self, peer: &Value, policy_namespace: &str) -> Match {
-        // Pod addresses, and the labels that controllers add, are known only in a cluster.
-        if !peer["ipBlock"].is_null() || is_added_by_controller(&peer["podSelector"].to_string()) {
+        // Pod addresses are known only in a cluster. So are the labels that controllers add, such
+        // as `job-name`, for which the JSON text of the whole selector is searched.
+        let selects_by_address = !peer["ipBlock"].is_null();
+        if selects_by_address || is_added_by_controller(&peer["podSelector"].to_string()) {
             return Match::Maybe;
         }
 
@@ -231,8 +237,9 @@ impl<'a> PolicyPod<'a> {
     /// Whether the mismatch is certain, whatever cluster the manifests are applied to.
     fn is_certain_mismatch(&self, reason: &PeerMismatch) -> bool {
         match reason {
-            // If no file defines the namespace, only its name is known. Even that is uncertain for
-            // `default`, because manifests without a namespace may be applied to any.
+            // If no file defines the namespace, it may have any label in the cluster, such as the
+            // `team: web` that the selector asks for. Only its name is known. Even that is
+            // uncertain for `default`, because manifests without a namespace may be applied to any.
             PeerMismatch::NamespaceLabel(term) if self.namespace_labels.is_none() => {
                 term.key == NAMESPACE_NAME && self.namespace != "default"
             }
@@ -347,9 +354,10 @@ pub(crate) enum PolicyDecision<'a> {
     Allowed,
     /// No rule allows the connection. Holds the first policy that isolates that end.
     Denied(&'a Object),
-    /// This plugin policy may decide either way.
+    /// This plugin policy may drop the connection. Only its network plugin can decide that.
     LeftToPlugin(&'a Object),
-    /// Nothing shows that the connection is dropped, but no run can test it. Holds the reason.
+    /// The connection seems to be allowed or depends on the cluster, and no run can test it. Holds
+    /// the reason.
     Unknown(String),
 }
 
@@ -372,12 +380,18 @@ pub(crate) fn decide<'a>(
         return standard_decision;
     };
 
-    // A plugin policy selects the pod. Estimate whether all policies together allow the connection.
+    // A plugin policy may select the pod. It can lift a standard policy's denial only with a rule
+    // that allows the connection.
     let traffic =
         Traffic { direction, own_pod: selected_pod, peer: Some(peer_pod), protocol: "TCP", port };
     let plugin_effect = plugin_policy::effect(&index.plugin_policies, &traffic);
+    let is_denied_by_standard = matches!(standard_decision, PolicyDecision::Denied(_));
+    if is_denied_by_standard && plugin_effect.allows == Match::No {
+        return standard_decision;
+    }
+
+    // Estimate whether all policies together allow the connection.
     let seems_allowed = match standard_decision {
-        PolicyDecision::Denied(_) if plugin_effect.allows == Match::No => return standard_decision,
         PolicyDecision::Allowed => true,
         PolicyDecision::Open if plugin_effect.isolates == Match::No => true,
         _ => plugin_effect.allows == Match::Yes,
@@ -390,6 +404,7 @@ pub(crate) fn decide<'a>(
         }
     }
 
+    // A client that may reach the server still fails if it cannot look up the server's name.
     let may_lose_dns = direction == Direction::Egress && selected_pod.may_lose_dns_by_plugin(index);
     if !seems_allowed || may_lose_dns {
         return PolicyDecision::LeftToPlugin(first_plugin_policy);
@@ -415,7 +430,7 @@ fn decide_by_standard_policies<'a>(
     let Some(&first_policy) = policies.first() else { return PolicyDecision::Open };
 
     let rules = policies.iter().flat_map(|policy| list(&policy.json, direction.rules_pointer()));
-    let mut decision = PolicyDecision::Denied(first_policy);
+    let mut has_uncertain_rule = false;
     for rule in rules.filter(|rule| server.has_port_in(rule, port)) {
         let peers = direction.peers(rule);
         let best_match =
@@ -423,14 +438,16 @@ fn decide_by_standard_policies<'a>(
         match best_match {
             // A rule without peers allows all of them.
             None | Some(Match::Yes) => return PolicyDecision::Allowed,
-            Some(Match::Maybe) => {
-                let reason = "they depend on the cluster's addresses or labels";
-                decision = PolicyDecision::Unknown(reason.into());
-            }
+            Some(Match::Maybe) => has_uncertain_rule = true,
             Some(Match::No) => {}
         }
     }
-    decision
+
+    if has_uncertain_rule {
+        PolicyDecision::Unknown("they depend on the cluster's addresses or labels".into())
+    } else {
+        PolicyDecision::Denied(first_policy)
+    }
 }
 
 /// Returns a plugin policy, at either end, that may drop a connection between the pods of two
@@ -470,6 +487,8 @@ pub(crate) fn added_by_kustomization(
 ) -> Option<Place> {
     let match_labels = format!("{selector_pointer}/matchLabels");
     let label_place = policy.place_of(&pointer::join(&match_labels, label));
+    // A label that kustomize adds has its place in the kustomization, while the selector around it
+    // has its place in the policy's own file.
     let is_added = files::is_kustomization_file(&label_place.file)
         && label_place.file != policy.place_of(&match_labels).file;
     is_added.then_some(label_place)

@@ -125,8 +125,8 @@ impl ManifestSet {
 
     /// Returns the remarks about definitions of this object that another definition replaces.
     ///
-    /// They are recognized by their text, because the fields of [`ManifestSet`] are released API
-    /// and none is meant for them.
+    /// They are recognized by their text. A field of their own would be simpler, but the fields of
+    /// [`ManifestSet`] are released API.
     pub(crate) fn replaced_definitions(
         &self,
         key: &ObjectKey,
@@ -148,6 +148,7 @@ fn list_item(list: &Object, item_pointer: &str, item: &Value) -> Object {
         fields.entry("kind").or_insert_with(|| json!(item_kind));
     }
 
+    // The item takes over the locations of its fields: `/items/0/spec` becomes `/spec`.
     let prefix = format!("{item_pointer}/");
     let places = list
         .places
@@ -227,7 +228,8 @@ fn cluster_scoped_custom_kinds(objects: &[Object]) -> BTreeSet<String> {
 /// Whether the object's controller is a built-in one, and is among `keys`.
 fn has_controller_among(object: &Object, keys: &BTreeSet<ObjectKey>) -> bool {
     let Some(owner) = controller(&object.json) else { return false };
-    // Operators do not run here, so nothing would create their objects again.
+    // An object that an operator owns, such as the StatefulSet of a `RedisFailover`, must stay.
+    // Operators do not run in a test, so nothing would create it again.
     if !is_built_in(text(owner, "/apiVersion")) {
         return false;
     }
@@ -258,8 +260,9 @@ fn deployment_of_replica_set(key: &ObjectKey) -> Option<ObjectKey> {
 
 /// Maps the index of each replaced definition to the index of the definition that is kept.
 ///
-/// The last definition wins, as in a cluster, unless it is in a deeper folder: a subfolder may
-/// hold an old copy. Objects without a name never replace each other.
+/// The last definition wins, as in a cluster, unless it is in a deeper folder: `old/redis.yaml` may
+/// be a stale copy, and does not replace `redis.yaml`. Objects without a name never replace each
+/// other.
 fn find_replacements(objects: &[Object]) -> BTreeMap<usize, usize> {
     let keys: Vec<_> =
         objects.iter().map(|object| (object.group(), object.borrowed_key())).collect();

@@ -30,10 +30,11 @@ pub fn join(pointer: &str, key: &str) -> String {
 /// Like [`join`], but in place.
 pub(in crate::manifest) fn push(pointer: &mut String, key: &str) {
     pointer.push('/');
-    if unescaped_prefix_length(key) == key.len() {
-        pointer.push_str(key);
-    } else {
+    let needs_escaping = unescaped_prefix_length(key) < key.len();
+    if needs_escaping {
         pointer.push_str(&escape(key));
+    } else {
+        pointer.push_str(key);
     }
 }
 
@@ -98,6 +99,7 @@ pub(crate) fn get<'v>(root: &'v Value, pointer: &str) -> Option<&'v Value> {
     while let [b'/', ..] = rest.as_bytes() {
         let tokens = &rest[1..];
         let (token, after_token) = tokens.split_at(unescaped_prefix_length(tokens));
+        // The token was cut short at an escape, as in `kubernetes.io~1name`.
         if let [b'~', ..] = after_token.as_bytes() {
             return get_with_escapes(value, tokens);
         }
@@ -136,7 +138,7 @@ pub(in crate::manifest) fn field<'v>(value: &'v Value, key: &str) -> Option<&'v 
     if fields.len() > MAX_KEYS_FOR_LINEAR_SEARCH {
         return fields.get(key);
     }
-    // This is a linear search: see `FEW_KEYS`.
+    // The map is small, so comparing the keys one by one is faster than hashing.
     for (name, value) in fields {
         if name == key {
             return Some(value);
@@ -154,8 +156,8 @@ pub fn set(root: &mut Value, pointer: &str, value: Value) -> bool {
         return false;
     }
 
-    // Once one level had to be created, all deeper ones can be created too. So if this fails, it
-    // has changed nothing.
+    // A failure leaves no half-built path behind. Only a value that existed before can block the
+    // way, and below the first level that the loop creates there are none.
     let mut current = root;
     for token in pointer.split('/').skip(1) {
         let Some(next) = child_or_insert(current, token) else { return false };

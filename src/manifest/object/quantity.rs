@@ -105,7 +105,8 @@ impl FromStr for Quantity {
             return Err(NotAQuantity);
         }
 
-        // The number is read without its decimal point, which the power of ten makes up for.
+        // The number is read without its decimal point, which the power of ten makes up for. For
+        // example, `1.5k` is 15 times 10^(3 + 9 - 1) nanos.
         let scale = SuffixScale::parse(suffix).ok_or(NotAQuantity)?;
         let mantissa: i128 = format!("{whole}{fraction}").parse().map_err(|_| NotAQuantity)?;
         let fraction_digits = i32::try_from(fraction.len()).map_err(|_| NotAQuantity)?;

@@ -14,6 +14,9 @@ use serde_json::{Map, Value};
 use std::{cell::RefCell, fmt};
 
 /// The error for a value that does not fit the type of its field.
+///
+/// serde creates it without knowing where the value is. So at first the pointer is empty, and the
+/// message has `{}` in place of the field's name. [`Self::with_location`] fills in both.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::manifest) struct TypeMismatch {
     /// The JSON pointer to the value; empty for the root.
@@ -25,14 +28,17 @@ pub(in crate::manifest) struct TypeMismatch {
 }
 
 impl TypeMismatch {
-    /// Fills in the location, unless a more deeply nested value has done so. `owner` is the Go type
-    /// that has the field.
+    /// Fills in the location. `owner` is the name of the Go type that has the field, such as
+    /// `PodSpec`.
+    ///
+    /// The error passes through the decoders of all enclosing values on its way up. Only the first
+    /// call, that for the innermost value, has an effect.
     fn with_location(mut self, value_pointer: &str, owner: &str) -> Self {
         if self.has_location {
             return self;
         }
 
-        // Go names a field without the indices of lists.
+        // Go leaves out list indices: `/spec/ports/0/port` becomes `spec.ports.port`.
         let tokens = value_pointer.split('/').skip(1);
         let field_names: Vec<&str> = tokens.filter(|token| !is_index(token)).collect();
         let field = format!("{owner}.{}", pointer::unescape(&field_names.join(".")));
@@ -59,7 +65,8 @@ impl std::error::Error for TypeMismatch {}
 impl de::Error for TypeMismatch {
     fn custom<T: fmt::Display>(message: T) -> Self {
         let message = message.to_string();
-        // Of the decoders that `k8s_openapi` calls, only that for base64 has messages of its own.
+        // Invalid base64, as in the `data` of a Secret, arrives here with a message from the
+        // `base64` crate. No other decoder that `k8s_openapi` calls has messages of its own.
         let in_go_wording = go_base64_message(&message).unwrap_or(message);
         Self { pointer: String::new(), message: in_go_wording, has_location: false }
     }
@@ -113,7 +120,7 @@ fn go_type_name(expected: &str) -> String {
     }
 }
 
-/// A serde deserializer for one JSON value that knows where in the object that value is.
+/// A serde deserializer for one JSON value. It knows where in the object that value is.
 struct Decoder<'v, 'r> {
     value: &'v Value,
     /// The JSON pointer to `value`.
@@ -153,8 +160,10 @@ impl<'de> Decoder<'de, '_> {
         error.with_location(&self.pointer, self.owner)
     }
 
-    /// Returns the error that [`Self::visit`] would give for a value of the wrong type. Calling
-    /// that instead would compile it for each of several hundred types.
+    /// Returns the error for a value that should be a struct but is not a JSON object.
+    ///
+    /// [`Self::visit`] would give the same error. But it is generic, so calling it would compile a
+    /// copy of it for each of several hundred Kubernetes types.
     fn wrong_type_error(&self, expected: &dyn de::Expected) -> TypeMismatch {
         let actual = match self.value {
             Value::Null => Unexpected::Unit,
@@ -275,6 +284,7 @@ fn decode<T: DeserializeOwned>(value: &Value) -> SchemaProblems {
     let unknown_fields = RefCell::new(Vec::new());
     let decoder =
         Decoder { value, pointer: String::new(), owner: "", unknown_fields: &unknown_fields };
+    // An error that still has no location is about the root, whose pointer and owner are empty.
     let type_mismatch = T::deserialize(decoder).err().map(|error| error.with_location("", ""));
     SchemaProblems { unknown_fields: unknown_fields.into_inner(), type_mismatch }
 }
@@ -375,8 +385,9 @@ pub(in crate::manifest) fn decode_object(
 /// Whether objects of this kind can have a field at the pointer. Returns `None` if the version and
 /// kind are not in [`KINDS`].
 pub(crate) fn has_field(api_version: &str, kind: &str, field_pointer: &str) -> Option<bool> {
-    // Build an object with nothing but a null at that field, from the inside out. Each list has one
-    // item, so each index in the pointer becomes 0.
+    // The schema can only be asked by decoding an object. So build one, from the inside out, that
+    // has nothing but a null at that field. For `/spec/ports/2/name`, that is
+    // `{"spec": {"ports": [{"name": null}]}}`, and `null_pointer` is `/spec/ports/0/name`.
     let mut object = Value::Null;
     let mut null_pointer = String::new();
     for token in field_pointer.trim_start_matches('/').rsplit('/') {
@@ -391,7 +402,8 @@ pub(crate) fn has_field(api_version: &str, kind: &str, field_pointer: &str) -> O
     }
 
     let decoded = decode_object(api_version, kind, &object)?;
-    // The null itself need not fit the type of its field.
+    // A type error at the null itself still shows that the field exists. One further up means that
+    // the path is wrong, for example that it has an index where the schema has no list.
     let parents_fit = decoded.type_mismatch.is_none_or(|error| error.pointer == null_pointer);
     Some(decoded.unknown_fields.is_empty() && parents_fit)
 }

@@ -90,7 +90,8 @@ impl YamlNode<'_> {
     /// Converts the document to JSON, and appends the JSON pointer and location of each field and
     /// list item to `places`.
     ///
-    /// The values are counted first, so that an alias bomb is refused before it costs anything.
+    /// The values are charged to the guard first. So a document whose nested aliases would expand
+    /// to billions of values is refused before any of them is created.
     pub(in crate::manifest) fn to_json(
         &self,
         guard: &Guard,
@@ -105,8 +106,8 @@ impl YamlNode<'_> {
         self.expand(guard, &mut String::with_capacity(POINTER_CAPACITY), places, file)
     }
 
-    /// Returns the position of the innermost node that alone has more values than the limit, or
-    /// the position of this node if none below it does.
+    /// Returns the position that the error about too many values points to. That is the innermost
+    /// node that exceeds the limit by itself, or this node if none of its children does.
     fn innermost_oversized_mark(&self) -> YamlMark {
         let limit = Cost::Values.limit();
         let mut node = self;
@@ -128,6 +129,7 @@ impl YamlNode<'_> {
     ) -> Result<Value, YamlError> {
         let pointer_length = pointer.len();
         let text_length = if let YamlContent::Text(text) = &self.kind { text.len() } else { 0 };
+        // The pointer is charged too, because `places` keeps a copy of it for each value.
         guard
             .spend(Cost::Content, pointer_length + text_length)
             .map_err(|guard_error| limit_error(guard_error, self.mark, file))?;

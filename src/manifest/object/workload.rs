@@ -9,9 +9,10 @@ use crate::manifest::{ImageRef, ManifestSet, Object};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// With this label and [`POD_INDEX_LABEL`], a Service can select one pod of a StatefulSet. The
-/// controller adds both, so no pod template has them.
+/// The label with the name of a StatefulSet's pod, such as `redis-0`. A Service can select a single
+/// pod by it. The controller adds the label, so no pod template has it.
 pub(in crate::manifest) const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+/// Like [`POD_NAME_LABEL`], but with only the pod's ordinal, such as `0`.
 pub(super) const POD_INDEX_LABEL: &str = "apps.kubernetes.io/pod-index";
 
 /// An object with a pod template, or a pod.
@@ -118,10 +119,13 @@ impl<'s> Workload<'s> {
     /// makes one from a CronJob. The fields keep their source locations.
     pub(crate) fn as_job(&self, name: &str) -> Object {
         let object = self.object;
-        // The part whose spec has the pod template: a CronJob's `jobTemplate`, or the whole object.
+        // The Job is copied from the `source`. That is `/spec/jobTemplate` of a CronJob, and the
+        // whole object for any other kind.
         let source_pointer = self.template.strip_suffix("/spec/template").unwrap_or_default();
         let source = object.at(source_pointer).unwrap_or(&Value::Null);
 
+        // The spec of a Deployment, for example, has fields that a Job lacks, such as `replicas`.
+        // So only its pod template is copied.
         let is_long_running = self.lasts();
         let mut spec = if is_long_running {
             json!({ "template": source["spec"]["template"] })
@@ -184,9 +188,9 @@ impl<'s> Container<'s> {
     /// Whether root has this Linux capability in the container. Only valid for the capabilities
     /// that a container has by default.
     pub(crate) fn has_capability(&self, name: &str) -> bool {
-        self.lists_capability("add", name)
-            || !self.lists_capability("drop", name)
-            || self.json["securityContext"]["privileged"] == true
+        let is_dropped = self.lists_capability("drop", name) && !self.lists_capability("add", name);
+        let is_privileged = self.json["securityContext"]["privileged"] == true;
+        is_privileged || !is_dropped
     }
 
     /// Whether the list `add` or `drop` has this capability, or `ALL`.

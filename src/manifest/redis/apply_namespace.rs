@@ -1,8 +1,11 @@
 //! Gives objects without a namespace the one that `kubectl apply -n` would give them.
 //!
-//! The user may state that namespace. Otherwise it is inferred from the Redis servers: from the
-//! host names by which they find each other, or from a server that states a namespace and needs an
-//! object that states none. A server is a container that runs Redis or Sentinel.
+//! The user may state that namespace. Otherwise it is inferred from the *servers*, the containers
+//! that run Redis or Sentinel, in one of two ways:
+//!
+//! - The servers find each other by a host name such as `redis-0.redis.shop.svc`, which suggests
+//!   `shop`.
+//! - A server states `namespace: shop`, and needs a ConfigMap or another object that states none.
 
 use super::{
     roles::{HostCall, ScriptCommand, Server},
@@ -20,10 +23,13 @@ const DEFAULT_NAMESPACE: &str = "default";
 const NAMESPACE_FIELD: &str = "/metadata/namespace";
 const MAX_NAMESPACE_LENGTH: usize = 63;
 
-/// A key in `Object::places` that marks an object whose namespace was inferred. Its place is the
-/// evidence: a host name, or an object that a server needs.
+/// Marks an object whose namespace was inferred.
+///
+/// `Object::places` maps the JSON pointer of each field to its place, which is its file and line.
+/// This key is added there although it is no field. Its place is the evidence: a host name, or an
+/// object that a server needs.
 const INFERRED_FROM: &str = "/inferred-namespace";
-/// A key in `Object::places` that marks an object which a server needs in the server's namespace.
+/// Like [`INFERRED_FROM`], but marks an object that a server needs in the server's namespace.
 const NEEDED_BY_SERVER: &str = "/needed-in-namespace";
 
 /// A namespace that the manifests suggest, with the place that suggests it.
@@ -40,7 +46,8 @@ struct ObjectNeededByServer {
 }
 
 impl Object {
-    /// Whether the object is in `default` only because its file names no namespace.
+    /// Whether the object is in `default` only because its file names no namespace. A field that
+    /// was filled in after parsing has no entry in `places`.
     fn lacks_namespace(&self) -> bool {
         self.namespace() == DEFAULT_NAMESPACE && !self.places.contains_key(NAMESPACE_FIELD)
     }
@@ -69,13 +76,17 @@ impl Object {
 }
 
 impl ManifestSet {
-    /// Like [`Self::finalize`], for objects that `kubectl apply` sends and that belong to no
-    /// release. `given_namespace` is the namespace that the user has named.
+    /// Finishes the loaded set with [`Self::finalize`], and decides the namespace of the objects
+    /// that state none. This is for plain manifests, which belong to no Helm release.
+    ///
+    /// `given_namespace` is the namespace that the user has named. `is_kustomized` says whether the
+    /// objects come from a kustomization.
     pub(in crate::manifest) fn finalize_with_namespace(
         &mut self,
         given_namespace: Option<&str>,
         is_kustomized: bool,
     ) {
+        // This must be checked first, because `finalize` writes `default` into the other objects.
         let states_default_namespace =
             self.objects.iter().any(|object| object.namespace() == DEFAULT_NAMESPACE);
         if let Some(namespace) = given_namespace {
@@ -109,6 +120,7 @@ impl ManifestSet {
         }
 
         let remedy = "state it with --release-namespace";
+        // If no object is marked as needed by a server, the evidence was a host name.
         let message = self.unstated_namespace_message().unwrap_or_else(|| {
             format!(
                 "the namespace of Redis is in no file, so {namespace} is assumed from this host \
@@ -173,9 +185,11 @@ impl ManifestSet {
     fn find_needed_objects(&self) -> Vec<ObjectNeededByServer> {
         let can_move_objects = self.objects_in_default().next().is_some()
             && self.objects_in_default().all(Object::follows_namespace_flag);
-        if !can_move_objects
-            || self.workloads().all(|workload| workload.object.namespace() == DEFAULT_NAMESPACE)
-        {
+        if !can_move_objects {
+            return Vec::new();
+        }
+        // No server states another namespace.
+        if self.workloads().all(|workload| workload.object.namespace() == DEFAULT_NAMESPACE) {
             return Vec::new();
         }
 
@@ -186,7 +200,8 @@ impl ManifestSet {
 
         let mut needed = Vec::new();
         for namespace in server_namespaces {
-            // After a name clash, the moved object would replace the one that is already there.
+            // If both namespaces have a ConfigMap `redis`, for example, the moved one would replace
+            // the other.
             if namespace == DEFAULT_NAMESPACE || self.has_name_clash(&index, namespace) {
                 continue;
             }
@@ -210,6 +225,7 @@ impl ManifestSet {
     /// Objects that an operator creates are left out, as are those that belong to a server without
     /// a namespace.
     fn keys_needed_in(&self, namespace: &str) -> BTreeSet<ObjectKey> {
+        // Try the move on a copy. The evidence for it does not matter there.
         let mut moved = self.clone();
         for object in &mut moved.objects {
             object.assume_namespace(namespace, &Place::default());
@@ -221,6 +237,7 @@ impl ManifestSet {
         let mut excluded: BTreeSet<ObjectKey> =
             SecretGenerator::find_all(self).into_keys().collect();
         for server in roles.servers().filter(|server| server.id.workload.namespace == namespace) {
+            // Only a server that states the namespace was already there before the move.
             let states_namespace = self.get(&server.id.workload).is_some();
             let keys = server_dependencies(server, &index, &roles);
             if states_namespace {
@@ -238,13 +255,13 @@ impl ManifestSet {
         if !self.objects_in_default().all(Object::follows_namespace_flag) {
             return None;
         }
-        // Reading the roles takes longer than this search, and most sets do not need them.
+        // This quick check spares most manifests the slower search for their servers below.
         if !self.has_host_name_outside_default() {
             return None;
         }
 
         // Only the host names of servers count, because a client may mean another Redis, or be
-        // wrong. The same is true of a single Redis pod, which has no peer to look for.
+        // wrong. So the clients and exporters are left out of the roles.
         let index = ObjectIndex::new(self);
         let roles =
             Roles { clients: Vec::new(), exporters: Vec::new(), ..Roles::from_index(&index) };
@@ -252,6 +269,7 @@ impl ManifestSet {
             .servers()
             .filter(|server| server.id.workload.namespace == DEFAULT_NAMESPACE)
             .collect();
+        // A single Redis pod has no peer to look for, so its host names prove as little.
         if !has_several_pods(&servers) {
             return None;
         }
@@ -274,7 +292,8 @@ impl ManifestSet {
         Some(first)
     }
 
-    /// Whether an object in `default` addresses a Service of `default` in another namespace.
+    /// Whether an object in `default` uses the name of a Service in `default` with another
+    /// namespace. For example, it has `redis.shop.svc`, while the Service `redis` is in `default`.
     fn has_host_name_outside_default(&self) -> bool {
         let services: BTreeSet<&str> = self
             .objects_in_default()
@@ -293,12 +312,12 @@ impl ManifestSet {
         index: &ObjectIndex<'_>,
         services: &BTreeSet<&str>,
     ) -> bool {
-        // After a name clash, the host name leads to the object that is already there. This also
-        // rules out `default` itself.
+        // If `shop` already has a Service `redis`, then `redis.shop.svc` means that one, and not
+        // the one in `default`. `default` always clashes with itself, so it is ruled out too.
         let has_name_clash = self.has_name_clash(index, namespace);
 
-        // A client that is applied with the servers expects them in `default`. The servers' own
-        // host names may be left over from a tutorial.
+        // A client in the same files may use `redis.default.svc`. The servers' own host names may
+        // then be left over from a tutorial.
         let is_expected_in_default = namespaces_in_host_names(self.objects_in_default(), services)
             .iter()
             .any(|mention| mention.namespace == DEFAULT_NAMESPACE);
@@ -312,6 +331,8 @@ impl ManifestSet {
         let mut declared: BTreeSet<&str> = self.objects.iter().map(Object::namespace).collect();
         declared.insert(DEFAULT_NAMESPACE);
         declared.extend(self.of_kind("Namespace").map(Object::name));
+        // A declared namespace is no typo. Only `default` is still rejected, because the objects
+        // are there already.
         if declared.contains(namespace) {
             return namespace == DEFAULT_NAMESPACE;
         }
@@ -443,6 +464,7 @@ fn namespace_in_host_name<'h>(host: &'h str, services: &BTreeSet<&str>) -> Optio
         [service, namespace, "svc", ..] | [_, service, namespace, "svc", ..] => {
             (service, namespace)
         }
+        // `node-0.redis.conf` would match the next arm, but its last label is no namespace.
         [_, _, "conf" | "local" | "log"] => return None,
         [pod, service, namespace] if ends_with_ordinal(pod) => (service, namespace),
         _ => return None,

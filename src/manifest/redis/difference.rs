@@ -65,10 +65,15 @@ impl ManifestSet {
 /// Something that an old and a new Redis have in common, and that suggests they are the same.
 #[derive(Clone, Copy)]
 enum CounterpartClue {
+    /// Both have the same workload and the same container name.
     Container,
+    /// Both have the same workload: its kind, namespace and name.
     Workload,
+    /// Both keep their data in the same claim or host path.
     DataVolume,
+    /// Their workloads have the same name, as when a Deployment becomes a StatefulSet.
     WorkloadName,
+    /// The same Service leads to both.
     Service,
     /// The same variable of the same client leads to both.
     ClientVariable,
@@ -87,6 +92,8 @@ impl CounterpartClue {
         Self::Leftover,
     ];
 
+    /// Whether the old and the new Redis have this in common. `Roles` lists the servers and clients
+    /// of one version of the manifests.
     fn holds(self, old: &Redis, old_roles: &Roles, new: &Redis, new_roles: &Roles) -> bool {
         let old_id = &old.server.id;
         let new_id = &new.server.id;
@@ -106,7 +113,10 @@ impl CounterpartClue {
 
 impl Roles {
     /// Returns, for each Redis in `new`, the index of the old Redis that becomes it, or `None` if
-    /// it is newly added. A Redis is recognised by its name, its data, its Services or its clients.
+    /// it is newly added.
+    ///
+    /// Each clue is tried on all servers before the next weaker one, so that a weak match never
+    /// takes a server away from a strong one.
     pub(crate) fn counterparts(&self, new: &Self) -> Vec<Option<usize>> {
         let mut counterparts: Vec<Option<usize>> = vec![None; new.redis.len()];
         let mut unmatched_old: Vec<usize> = (0..self.redis.len()).collect();

@@ -128,8 +128,10 @@ fn find_in_text(text: &str) -> Option<(&'static JobLibrary, u64)> {
     let json = serde_json::from_str::<Value>(text).ok();
     for (line, number) in text.lines().zip(1..) {
         for package in packages_in_line(line) {
-            let is_needed = json.as_ref().is_none_or(|json| is_runtime_dependency(json, &package));
-            if is_needed && let Some(library) = library_for_package(&package) {
+            // In a JSON file, a package that is only among the `devDependencies` does not count.
+            let is_used_in_production =
+                json.as_ref().is_none_or(|json| is_runtime_dependency(json, &package));
+            if is_used_in_production && let Some(library) = library_for_package(&package) {
                 return Some((library, number));
             }
         }
@@ -155,6 +157,7 @@ fn packages_in_line(line: &str) -> Vec<String> {
 
     let without_comment = line.split('#').next().unwrap_or_default();
     let code = without_comment.trim().trim_start_matches("require ");
+    // A name may be in quotes, as in `gem 'sidekiq'`, or begin the line, as in `celery==5.3`.
     code.split(['"', '\'']).filter_map(package_name).collect()
 }
 
@@ -164,6 +167,7 @@ fn package_name(text: &str) -> Option<String> {
     let after_name = text.trim_start_matches(|letter: char| {
         letter.is_ascii_alphanumeric() || "@/._-".contains(letter)
     });
+    // "celery is optional" is prose. The `v` of a Go version such as `v1.0` is not a word.
     let is_prose = after_name.trim_start().trim_start_matches('v').starts_with(char::is_alphabetic);
     if is_prose {
         return None;

@@ -43,9 +43,11 @@ pub(crate) enum LooseEnd<'s> {
     },
     /// No Service leads to Redis, and its pod contains no client.
     NoService {
-        /// A Service that selects the pod with another port, or has the port but selects no pod.
+        /// The Service that was probably meant for this Redis. It selects the pod but has another
+        /// port, or has the port but selects no pod.
         meant: Option<&'s Object>,
-        /// False if the set has other programs, and none of them has a variable about Redis.
+        /// Whether a Service seems to be needed: either Redis is the only program in the manifests,
+        /// so its clients are elsewhere, or another program has a variable about Redis.
         is_needed: bool,
     },
 }
@@ -61,8 +63,8 @@ struct UnusedConfigFile<'s> {
 pub(crate) struct LooseEndFinder<'s> {
     index: &'s ObjectIndex<'s>,
     roles: &'s Roles,
-    /// Each file is listed under the workload of the first Redis in its namespace that reads no
-    /// config file.
+    /// The Redis config files that no pod uses, by the workload of the Redis that they are reported
+    /// for. That is the first Redis in their namespace that reads no config file.
     unused_configs: OnceLock<HashMap<&'s ObjectKey, Vec<UnusedConfigFile<'s>>>>,
     /// The namespaces and names of the objects that pods refer to.
     referenced_names: OnceLock<HashSet<(String, String)>>,
@@ -129,7 +131,8 @@ impl<'s> LooseEndFinder<'s> {
 
     /// Returns one loose end for each object or key that the workload needs and no file has.
     fn missing_references(&self, workload: &Workload<'s>) -> Vec<LooseEnd<'s>> {
-        let mut seen = HashSet::new();
+        // Two variables may read the same missing key or object, which is reported only once.
+        let mut handled = HashSet::new();
         let mut loose_ends = Vec::new();
         for reference in self.references(workload) {
             let secret_generators = self
@@ -137,11 +140,11 @@ impl<'s> LooseEndFinder<'s> {
                 .get_or_init(|| SecretGenerator::find_all(self.index.manifests));
             match reference.is_satisfied_by(self.index, secret_generators) {
                 // The files provide the object, but not the key.
-                Some(false) if seen.insert((reference.to.clone(), reference.entry.clone())) => {
+                Some(false) if handled.insert((reference.to.clone(), reference.entry.clone())) => {
                     loose_ends.extend(self.missing_key(reference));
                 }
                 // No file provides the object.
-                None if seen.insert((reference.to.clone(), None)) => {
+                None if handled.insert((reference.to.clone(), None)) => {
                     loose_ends.extend(self.missing_object(workload.object, reference));
                 }
                 _ => {}
@@ -159,7 +162,8 @@ impl<'s> LooseEndFinder<'s> {
             .flat_map(|field| map(&object.json, field).keys())
             .collect();
 
-        // A controller may fill in a Secret that is empty or has the controller's annotation.
+        // A controller may add the key later. An object without any keys suggests that, and so does
+        // an annotation on a Secret, which may be an instruction for such a controller.
         let is_annotated =
             object.kind() == "Secret" && !map(&object.json, "/metadata/annotations").is_empty();
         if keys.is_empty() || is_annotated {
@@ -188,8 +192,9 @@ impl<'s> LooseEndFinder<'s> {
         if !belongs_here {
             return None;
         }
-        // An operator may create the object. It may also be missing only because the chart was
-        // rendered with a made-up value or file, a stand-in.
+        // If a custom resource has the name, its operator may create the object. And where a chart
+        // needs a value or file that is missing, this tool renders it with a made-up *stand-in*.
+        // The object may be missing only because of that.
         if self.is_in_custom_resource(name) || self.index.manifests.may_lack_due_to_stand_in(name) {
             return None;
         }
@@ -227,16 +232,19 @@ impl<'s> LooseEndFinder<'s> {
             .selectors("Service", workload)
             .filter(|service| service_selects(service, workload))
             .collect();
+        // `hidden_start` is set if, for example, a script in the image may choose another port.
         let is_port_unknown =
             server.config.unknown("port").is_some() || redis.hidden_start.is_some();
-        // The name of a headless Service leads to every port.
+        // These Services select the pod but do not list the port of Redis. That is no problem if
+        // the real port may be another, or if the Service is headless, which leads to every port.
         if selecting_services.iter().any(|service| is_port_unknown || is_headless(service)) {
             return None;
         }
 
-        let idle_services = self.idle_services.get_or_init(|| self.find_idle_services());
-        let idle_service = idle_services.get(workload.object.namespace()).copied();
-        if idle_service.is_some_and(|service| self.may_get_endpoints(service)) {
+        // A Service with the port of Redis that selects no pod may be meant for this Redis.
+        let services_without_pods = self.idle_services.get_or_init(|| self.find_idle_services());
+        let service_without_pods = services_without_pods.get(workload.object.namespace()).copied();
+        if service_without_pods.is_some_and(|service| self.may_get_endpoints(service)) {
             return None;
         }
 
@@ -245,7 +253,7 @@ impl<'s> LooseEndFinder<'s> {
         let is_needed =
             has_no_other_programs || *self.has_client.get_or_init(|| self.find_client());
         Some(LooseEnd::NoService {
-            meant: idle_service.or(selecting_services.first().copied()),
+            meant: service_without_pods.or(selecting_services.first().copied()),
             is_needed,
         })
     }
@@ -269,11 +277,17 @@ impl<'s> LooseEndFinder<'s> {
             .any(|container| may_be_client(&container, server) || has_host_port(&container));
         let host_network = workload.object.at(&format!("{}/hostNetwork", workload.pod_spec()));
         let is_on_host_network = host_network == Some(&Value::Bool(true));
-        has_access_in_pod || is_on_host_network || !server.pod_services(self.index).is_empty()
+        if has_access_in_pod || is_on_host_network {
+            return true;
+        }
+
+        // A Service may also select a single pod of a StatefulSet by its name.
+        !server.pod_services(self.index).is_empty()
     }
 
-    /// Whether a Service that selects no pod may get endpoints anyway. Endpoints may be written by
-    /// hand, and a pod with permissions may add labels.
+    /// Whether a Service that selects no pod may get endpoints anyway. Without a selector, its
+    /// endpoints may be written by hand. With a RoleBinding in the namespace, a pod may have the
+    /// permission to add the selected labels at run time.
     fn may_get_endpoints(&self, service: &Object) -> bool {
         service.at("/spec/selector").is_none()
             || !self.index.of_kind("RoleBinding", service.namespace()).is_empty()
@@ -348,7 +362,8 @@ impl<'s> LooseEndFinder<'s> {
     fn find_idle_claims(&self) -> HashMap<&'s str, &'s str> {
         let mut idle = HashMap::new();
         for claim in self.index.manifests.objects.iter().filter(|object| object.kind() == CLAIM) {
-            // A claim whose name ends with a number may be that of a claim template.
+            // A StatefulSet uses a claim such as `data-redis-0` without naming it, through its
+            // claim template.
             let has_ordinal = claim.name().ends_with(|letter: char| letter.is_ascii_digit());
             if mentions_redis(claim.name()) && !has_ordinal && !self.is_used(claim) {
                 idle.insert(claim.namespace(), claim.name());
@@ -386,6 +401,7 @@ fn seems_to_belong_to(workload: &Object, kind: &str, name: &str) -> bool {
     match kind {
         "ConfigMap" => is_named_after_workload || mentions_redis(name),
         CLAIM => {
+            // A Helm chart keeps its manifests in the folder `templates`.
             let is_in_chart = workload.place.file.iter().any(|part| part == "templates");
             is_named_after_workload && is_in_chart
         }
@@ -443,13 +459,14 @@ impl<'s> Workload<'s> {
 }
 
 impl Sentinel {
-    /// Returns the first `sentinel monitor` entry if every entry names a host that these files
-    /// should provide but do not.
+    /// Returns the first `sentinel monitor` entry if all entries are *stray*: each names a host in
+    /// the Sentinel's own namespace, but no Service in the files has that name.
     pub(crate) fn stray_monitor(&self, index: &ObjectIndex<'_>) -> Option<&Monitor> {
         let server = &self.server;
         let workload = Workload::of(index.get(&server.id.workload)?)?;
 
-        // A script or another image may fill in any host.
+        // A start script or an unofficial image may replace the host, and `hostAliases` may resolve
+        // it without a Service.
         let is_config_known = server.id.image.is_official() && !server.config.has_unknown_lines();
         let aliases = workload.object.at(&format!("{}/hostAliases", workload.pod_spec()));
         if !is_config_known || aliases.is_some() {

@@ -75,7 +75,8 @@ fn operator_workloads<'o>(resource: &Object, objects: &'o [Object]) -> Vec<Workl
         objects.iter().filter_map(Workload::of).filter(Workload::lasts).collect();
     workloads.retain(|workload| !role_bindings(workload, objects).is_empty());
 
-    // An operator that may do everything names no API group in its roles.
+    // A role with `apiGroups: ["*"]` does not name the group, so the check below would drop its
+    // operator. The check is skipped if there is only one candidate, and it is called an operator.
     let is_sole_operator =
         matches!(&workloads[..], [sole] if sole.object.name().contains("operator"));
     if !is_sole_operator {
@@ -161,14 +162,16 @@ fn to_manifest(live: &Value, resource: &Object) -> Object {
         pointer::remove(&mut manifest, "/spec/clusterIP");
     }
 
+    // The empty pointer stands for the whole object, so all its fields get this location.
     let place = resource.place_of("/kind");
     Object { json: manifest, places: [(String::new(), place.clone())].into(), place }
 }
 
 /// Reduces the selectors of Services to the labels that a pod template has.
 ///
-/// The operator moves other labels, such as the role, from pod to pod. Only the live Service shows
-/// which pods those select.
+/// An operator may put a label such as `role: master` on a running pod, and move it after a
+/// failover. No template has that label, so in the manifests the Service would seem to select
+/// nothing. Only the live Service shows which pods it selects.
 fn remove_moving_labels_from_selectors(set: &mut ManifestSet) {
     let template_labels: Vec<(String, Value)> =
         set.workloads().flat_map(|workload| workload.labels().clone()).collect();
@@ -180,8 +183,10 @@ fn remove_moving_labels_from_selectors(set: &mut ManifestSet) {
     }
 }
 
-/// Makes a container that listens on the port of Redis, such as Dragonfly, count as a Redis. Its
-/// settings are read from the running server.
+/// Makes an unknown server that listens on the port of Redis, such as Dragonfly, count as a Redis.
+///
+/// For that, its command in the exported manifest is replaced with `redis-server`. That manifest is
+/// never applied, and the settings are read from the running server.
 fn mark_unknown_servers_as_redis(set: &mut ManifestSet) {
     let known_servers: Vec<ObjectKey> = Roles::from_index(&ObjectIndex::new(set))
         .servers()

@@ -27,12 +27,13 @@ use std::{collections::BTreeSet, path::Path, sync::Arc};
 const TOOL_FILES: [&str; 6] =
     [".git", ".github", ".gitlab", ".gitlab-ci.yml", ".circleci", ".redis-conformance"];
 
-/// The kinds that install a chart or other manifests.
+/// The kinds of a *release*: a custom resource by which Flux, Argo CD or k3s installs a chart or
+/// other manifests.
 const RELEASE_KINDS: [&str; 5] =
     ["HelmRelease", "HelmChart", "Application", "ApplicationSet", "Kustomization"];
 
-/// The API groups of those kinds. Each ends in `/v`, because without a version they are also the
-/// prefixes of annotations.
+/// The API groups of those kinds. Each ends in `/v`, so that it matches an `apiVersion` such as
+/// `argoproj.io/v1alpha1`, but not an annotation such as `argocd.argoproj.io/sync-wave`.
 const RELEASE_API_GROUPS: [&str; 4] = [
     "helm.toolkit.fluxcd.io/v",
     "kustomize.toolkit.fluxcd.io/v",
@@ -120,9 +121,11 @@ fn has_key(text: &str, key: &str) -> bool {
 /// Whether a line of a manifest has Redis as an image, name or label, or starts a server.
 fn names_redis_server(line: &str) -> bool {
     let line = line.trim_start_matches([' ', '\t', '\u{a0}', '-', '"']);
+    // `{` covers a manifest in flow style, or a line of a template.
     let is_identifying_field = ["image", "name", "app", "kind", "metadata", "{", "spec"]
         .iter()
         .any(|key| line.starts_with(key));
+    // `name: REDIS_HOST` is the variable of a client, and does not name a server.
     let is_variable = line.contains("REDIS_");
     if is_identifying_field && mentions_redis(line) && !is_variable {
         return true;
@@ -173,12 +176,15 @@ impl RedisContent {
 pub(crate) fn has_redis_below(path: &Path, root: &BaseFolder) -> bool {
     let candidates = match files::walk(&Path::new(".").join(path), root) {
         Ok(tree) => tree.files,
+        // The path is no folder that can be listed, so it is tried as a single file.
         Err(_) => vec![path.to_owned()],
     };
     if path.extension().is_some_and(|extension| extension == "tgz") {
         return true;
     }
 
+    // A file's path is evidence too, as in `redis/values.yaml`. Reading each file relative to the
+    // parent of `path` lets the name of `path` count, but not the folders above it.
     let parent = files::normalize_path(path).with_file_name("");
     let parent_folder = Path::new(".").join(&parent).under(root);
     for file in &candidates {
@@ -311,7 +317,8 @@ fn belongs_to_redis(object: &Object) -> bool {
 fn is_redis_workload(object: &Object) -> bool {
     let Some(workload) = Workload::of(object) else { return false };
 
-    // A patch has no image.
+    // A Kustomize patch lists only the fields that it changes, so it usually has no image by which
+    // Redis could be recognised.
     let is_patch = workload.containers().all(|container| container.json["image"].is_null());
     if is_patch && mentions_redis(object.name()) {
         return true;
@@ -325,7 +332,8 @@ fn is_redis_workload(object: &Object) -> bool {
 fn release_parts(release: &Object) -> Vec<String> {
     let spec = &release.json["spec"];
 
-    // A release that only points to a folder is tested as that folder.
+    // A release that only points to a folder, without patches or Helm values, adds nothing to the
+    // files in it. It is tested as that folder.
     let is_flux_folder = spec["path"].is_string() && spec["patches"].is_null();
     let is_argo_folder = spec["source"]["path"].is_string() && spec["source"]["helm"].is_null();
     let is_folder = is_flux_folder || is_argo_folder;
@@ -362,7 +370,8 @@ fn redis_values_in_field(key: &str, value: &Value) -> Vec<String> {
     }
 }
 
-/// Whether a key is like `redis`, and not like `externalRedis`.
+/// Whether a key of Helm values configures a Redis that the chart installs itself, such as `redis`.
+/// `externalRedis` only says how to reach one elsewhere.
 fn is_bundled_redis_key(key: &str) -> bool {
     mentions_redis(key) && !key.to_lowercase().starts_with("external")
 }

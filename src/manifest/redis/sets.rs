@@ -41,13 +41,14 @@ impl ScriptCommand {
         self.contains_words("cluster create")
     }
 
-    /// Whether the command certainly creates a Cluster without replicas.
+    /// Whether the command certainly creates a Cluster without replicas, provided that
+    /// [`Self::adds_replicas`] is false. A written `--cluster-replicas 1` is not looked for here.
     pub(crate) fn creates_only_masters(&self) -> bool {
         if self.contains_words("cluster-replicas 0") {
             return true;
         }
 
-        // A variable may hold further options.
+        // In `--cluster create $NODES`, the variable may hold `--cluster-replicas 1` too.
         self.creates_cluster() && self.variables.is_empty()
     }
 
@@ -94,17 +95,21 @@ impl Roles {
             }
         }
 
-        // Each set is collected at the position of its first member.
+        // `sets[n]` is the set led by the Redis at position `n`: its top master, or its first
+        // Cluster node.
         let mut sets = vec![Vec::new(); self.redis.len()];
         for (position, redis) in self.redis.iter().enumerate() {
-            let first_member = if redis.is_cluster() {
+            let leader = if redis.is_cluster() {
                 self.first_cluster_node(redis, &create_commands)
             } else {
                 self.top_master(position)
             };
-            // A Redis without pods, or without known peers, forms a set of its own.
-            match first_member {
-                Some(first) if first != position && has_pods(redis) => sets[first].push(position),
+            match leader {
+                Some(leader) if leader != position && has_pods(redis) => {
+                    sets[leader].push(position);
+                }
+                // This Redis leads a set, and goes before the members that were added earlier. One
+                // without pods or without known peers stays alone in it.
                 _ => sets[position].insert(0, position),
             }
         }
@@ -166,6 +171,7 @@ impl Roles {
             if masters.next().is_some() {
                 return None;
             }
+            // A StatefulSet whose pods follow its own `redis-0` names itself as master.
             if master == position {
                 return Some(position);
             }
@@ -184,6 +190,8 @@ impl Roles {
         let nodes: Vec<(usize, &Redis)> =
             self.neighbours(redis).filter(|(_, other)| other.is_cluster()).collect();
 
+        // Nodes that one `--cluster create` command names belong together. If there are several
+        // such commands, there may be several Clusters, so nothing is guessed.
         let commands_show_membership = create_commands.len() > 1
             || create_commands.iter().any(|command| first_named_node(command, &nodes).is_some());
         if commands_show_membership {
@@ -192,6 +200,8 @@ impl Roles {
             return first_named_node(command, &nodes);
         }
 
+        // Otherwise guess: a workload with three pods is a Cluster of its own, and all smaller ones
+        // in the namespace form one Cluster together.
         if !is_too_small_for_cluster(redis) {
             return None;
         }
@@ -229,6 +239,8 @@ impl Redis {
             other.server.id.workload.name.clone(),
             other.server.port.to_string(),
         ];
+        // Each server has a claim or a host path of its own, so for these only the kind must be
+        // equal.
         let has_similar_volume = match &self.data.volume {
             Volume::Claim { .. } | Volume::HostPath { .. } => {
                 discriminant(&self.data.volume) == discriminant(&other.data.volume)
@@ -249,6 +261,7 @@ impl Redis {
         let container =
             Workload::of(object)?.containers().find(|container| container.pointer == id.pointer)?;
 
+        // The scripts of the init containers come first, and that of the Redis container last.
         let scripts = Script::read_up_to(index, &container);
         let parent_process = scripts.last().and_then(Script::parent_of_redis);
         let commands = commands_besides_server(&scripts);
@@ -287,7 +300,8 @@ impl Redis {
         index: &ObjectIndex<'_>,
         container: &Container<'_>,
     ) -> Vec<Variable> {
-        // Known settings already show every effect of the variables.
+        // Variables matter only through the settings that they produce. If all settings are known,
+        // comparing those is enough.
         if self.unknown_settings().is_empty() {
             return Vec::new();
         }
@@ -305,7 +319,8 @@ impl Redis {
         for name in config.names() {
             let is_per_server = PER_SERVER_SETTINGS.contains(&name) || name.contains("-announce-");
             let depends_on_role = REPLICA_SETTINGS.contains(&name) && !self.is_cluster();
-            // A file without a folder is in the data directory.
+            // A plain name such as `nodes-1.conf` may differ, because the file is in the data
+            // directory in any case.
             let is_file_name = name == "cluster-config-file"
                 && config.value(name).is_some_and(|file| !file.contains('/'));
             if is_per_server || depends_on_role || is_file_name {
@@ -327,7 +342,8 @@ impl Redis {
             pointer::remove(&mut json, &format!("{}/{field}", self.server.id.pointer));
         }
 
-        // Docker routes clients to a container whatever its health.
+        // The healthcheck of a Compose service may differ, because Docker sends clients to a
+        // container whatever its health.
         if object.is_of_compose() {
             pointer::remove(&mut json, &format!("{}/readinessProbe", self.server.id.pointer));
         }

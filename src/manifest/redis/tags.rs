@@ -17,11 +17,12 @@ enum Product {
 }
 
 /// A row of [`VERSIONS`]. It covers the versions of a product from `since` until the next row. The
-/// last row of a product says nothing about later versions.
+/// last row of a product covers only its own version, because later ones may differ.
 struct VersionRow {
     product: Product,
     since: MajorMinor,
-    /// The RDB version that these versions write. They cannot read a higher one.
+    /// The version of the snapshot format (RDB) that these versions write. They cannot read a
+    /// higher one.
     rdb: u32,
     /// The settings that the previous row does not have, separated by spaces.
     new_settings: &'static str,
@@ -193,8 +194,9 @@ impl ImageRef {
             .flat_map(|row| row.new_settings.split_whitespace().map(|name| (name, row.since)))
     }
 
-    /// Returns the oldest and the newest version that the tag may stand for. `7` is any 7.x, and
-    /// `latest` is any version.
+    /// Returns the oldest and the newest version that the tag may stand for. A number that the tag
+    /// leaves open is 0 in the oldest and `u32::MAX` in the newest: `7` is any 7.x, and `latest` is
+    /// any version.
     pub(crate) fn versions(&self) -> [MajorMinor; 2] {
         let mut numbers =
             self.version_in_tag().split('.').map_while(|number| number.parse::<u32>().ok());
@@ -222,6 +224,8 @@ impl ImageRef {
         &self,
         version: MajorMinor,
     ) -> impl DoubleEndedIterator<Item = &'static VersionRow> {
+        // Without a version, as in `redis:latest`, the image is the newest one, unless a digest
+        // pins some build. Redis Stack always needs a version.
         let is_known_image = match self.family() {
             None => false,
             Some(ImageFamily::Stack) => self.major().is_some(),
@@ -253,12 +257,15 @@ impl ImageRef {
         let reader_row = self.rows_up_to(newest_reader).next_back()?;
         let newest_writer_row = old.rows_up_to(newest_writer).next_back()?;
         if reader_row.reads_files_of(newest_writer_row) {
-            // A floating tag may stand for a version that the table lacks.
+            // An old tag such as `latest` may stand for a version after the table, whose format is
+            // unknown.
             let writer_may_be_newer =
                 old.is_after_last_row(newest_writer) && newest_writer > newest_reader;
             return if writer_may_be_newer { None } else { Some(FileCompatibility::Yes) };
         }
 
+        // Going from `7.4` to `7.2` fails for certain. Going from `7` to `7.2` fails only if the
+        // old image was 7.4 or later.
         if let Some(oldest_writer_row) = old.rows_up_to(oldest_writer).next_back()
             && !reader_row.reads_files_of(oldest_writer_row)
         {
@@ -271,6 +278,7 @@ impl ImageRef {
         let newest @ (newest_major, _) = self.newest_version();
         let is_recent_redis =
             self.family() == Some(ImageFamily::Redis) && newest_major >= MODULES_SINCE;
+        // A digest without a version has no rows, and may be an old build.
         let is_in_table = self.rows_up_to(newest).next().is_some();
         if is_recent_redis && is_in_table { MODULES } else { &[] }
     }
@@ -294,8 +302,10 @@ impl ImageRef {
         let [oldest, newest] = self.versions();
         let (newest_major, _) = newest;
         let has_patch_number = self.version_in_tag().matches('.').count() >= 2;
-        // A tag without a patch number moves on to newer builds.
+        // A tag without a patch number, such as `8`, moves on to newer builds.
         let is_rebuilt = self.digest.is_none() && !has_patch_number;
+        // Redis up to 7 declares the volume. Current builds of Redis 8 and Valkey do not. For Redis
+        // 8.0 to 8.2, and for exact versions of Valkey before 9, it is unknown.
         match family {
             ImageFamily::Redis if newest_major < 8 => Some(true),
             ImageFamily::Redis if oldest > (8, 2) || (is_rebuilt && newest > (8, 2)) => Some(false),
@@ -307,6 +317,7 @@ impl ImageRef {
     /// Whether the image may have a command that a plain Redis 7.0 lacks. `is_known_command` says
     /// that some version of Redis has a command of this name.
     pub(crate) fn may_add_command(&self, name: &str, is_known_command: bool) -> bool {
+        // A name such as `JSON.SET` belongs to a module.
         if name.contains('.') {
             return self.has_modules()
                 && MODULE_COMMAND_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
@@ -317,7 +328,8 @@ impl ImageRef {
             return since > (7, 0) && since <= newest;
         }
 
-        // A version that is later than the table may have commands that the table does not list.
+        // A known command that the table does not list is an old one, which 7.0 has. An unknown one
+        // may come from a version that is later than the table.
         let last_in_table =
             if self.family() == Some(ImageFamily::Valkey) { (7, 2) } else { (8, 2) };
         let looks_like_command =
@@ -343,7 +355,8 @@ impl ImageRef {
             .chain(SENTINEL_OPTIONS)
             .any(|(since, names)| is_listed(name, names) && newest < *since);
 
-        // A version between two rows may have a setting of the later row.
+        // A version between two rows may already have a setting of the later row, as 8.0 may have
+        // one of 8.2. Only versions up to that of the previous row certainly lack it.
         let mut consecutive_rows = VERSIONS.iter().zip(&VERSIONS[1..]);
         let lacks_later_setting = consecutive_rows
             .any(|(previous, row)| is_listed(name, row.new_settings) && newest <= previous.since);
@@ -364,8 +377,9 @@ impl ImageRef {
             .any(|module| Path::new(MODULE_FOLDER).join(module.file) == Path::new(path))
     }
 
-    /// Whether the image has this setting, although a plain Redis of an earlier version behind the
-    /// same tag refuses it.
+    /// Whether the image may have this setting, although a plain Redis of the tag's oldest version
+    /// refuses it. For example, `redis:7` may be 7.2 and have `locale-collate`, which 7.0 lacks.
+    /// The settings of bundled modules count too.
     pub(crate) fn adds_setting(&self, name: &str) -> bool {
         let [oldest, newest] = self.versions();
         let came_after_oldest = self

@@ -118,6 +118,7 @@ fn is_image_of_server(object: &Object, field_pointer: &str) -> bool {
         return false;
     }
 
+    // A container with another command, such as `redis-cli`, only uses the image's tools.
     let command = object.at(&field_pointer.replace("/image", "/command"));
     command.is_none_or(|command| command.to_string().contains("-server"))
 }
@@ -131,6 +132,7 @@ pub(in crate::manifest) fn is_operator_resource(object: &Object) -> bool {
     let kind = object.kind().to_lowercase();
     let is_about_redis =
         products::mentions_any_server(&kind) || products::mentions_any_server(object.group());
+    // A kind such as `RedisUser` or `RedisBackup` belongs to a Redis, but creates none.
     let is_auxiliary = ["user", "backup", "restore", "acl"].iter().any(|word| kind.contains(word));
     is_about_redis && !is_auxiliary
 }
@@ -144,7 +146,8 @@ pub(in crate::manifest) fn unknown_servers(
         roles.proxies(index).into_iter().map(|proxy| proxy.id.workload).collect::<HashSet<_>>()
     });
 
-    // An application that only declares the port of its Redis is a client.
+    // Workloads with a known role are skipped. That includes clients, because an application may
+    // declare the port of its Redis among its own `ports`.
     let servers = roles.servers().map(|server| &server.id.workload);
     let clients = roles.clients.iter().map(|client| &client.id.workload);
     let known_workloads: HashSet<_> = servers.chain(clients).collect();
@@ -186,7 +189,7 @@ fn looks_like_server(container: &Container<'_>) -> bool {
     container.ports().contains(&REDIS_PORT) || image.is_other_server() || is_named_like_server
 }
 
-/// Returns the servers about which the manifests alone show nothing reliable, one per workload.
+/// Returns the servers whose behaviour cannot be judged from the manifests alone, one per workload.
 pub(crate) fn unanalyzable_servers(index: &ObjectIndex<'_>, roles: &Roles) -> Vec<Untested> {
     let mut untested = Vec::new();
     untested.extend(roles.servers().filter_map(|server| untested_due_to_obstacle(index, server)));
@@ -214,7 +217,8 @@ fn untested_due_to_obstacle(index: &ObjectIndex<'_>, server: &Server) -> Option<
 /// Reports a Redis whose persistence and memory settings are all unknown, unless
 /// [`untested_due_to_obstacle`] reports a file from outside the manifests.
 fn untested_due_to_unknown_settings(index: &ObjectIndex<'_>, redis: &Redis) -> Option<Untested> {
-    if !redis.is_wholly_unknown() || redis.server.config.outside.is_some() {
+    let reads_outside_file = redis.server.config.outside.is_some();
+    if reads_outside_file || !redis.is_wholly_unknown() {
         return None;
     }
 
@@ -259,9 +263,11 @@ impl Object {
     }
 }
 
-/// Finds a field that Kubernetes would refuse and that holds an unfilled placeholder.
+/// Finds a field that Kubernetes would refuse and that holds an unfilled placeholder, such as
+/// `replicas: ${COUNT}`.
 fn placeholder_obstacle(object: &Object) -> Option<(Place, String)> {
-    // Validating an object takes much longer than this check.
+    // `refusals` below validates the whole object, which is slow. So first look for any
+    // placeholder.
     let mut texts = Vec::new();
     json::every_text(&object.json, &mut texts);
     if !texts.into_iter().any(has_placeholder) {

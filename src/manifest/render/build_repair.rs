@@ -46,7 +46,7 @@ pub(crate) struct BuildRepair {
     /// How the edits can do harm, if they can.
     pub(crate) risk: Option<&'static str>,
     /// Whether the edits may change the value of a Secret. Such edits are applied only to a copy,
-    /// and `change` leaves the choice to the user.
+    /// never to the user's files, and `change` leaves the choice to the user.
     pub(crate) is_for_copy_only: bool,
 }
 
@@ -62,6 +62,7 @@ impl BuildRepair {
             return Some(repair);
         }
 
+        // Kustomize may have failed on a file with a tab. Parse each file to find the line.
         referenced_files(&kustomizations, root)
             .filter_map(|(file, text)| ManifestSet::parse(&text, file).err())
             .find_map(|parse_error| Self::for_tab_indent(&parse_error, root))
@@ -79,6 +80,8 @@ impl BuildRepair {
         let clash = GeneratorClash::find(kustomizations, &objects, error)?;
         let Kustomization { object, folder, .. } = clash.kustomization;
 
+        // Replacing a Secret could change a password, unless the generator is known to have all of
+        // its values.
         let is_for_copy_only = clash.kind == "Secret"
             && has_all_values(clash.generator, folder, kustomizations, &objects, root)
                 != Some(true);
@@ -133,7 +136,8 @@ impl BuildRepair {
     }
 }
 
-/// A generator that clashes with another object of the same kind and name.
+/// A generator, an entry of `secretGenerator` or `configMapGenerator`, that creates an object of
+/// the same kind and name as another one.
 struct GeneratorClash<'k> {
     kustomization: &'k Kustomization,
     generator: &'k Value,
@@ -186,7 +190,8 @@ fn missing_fields(
     error: &str,
 ) -> Option<Vec<(&'static str, String)>> {
     let name = generator["name"].as_str()?;
-    if !generator["behavior"].is_null() || !error.contains(kind) {
+    let has_behavior = !generator["behavior"].is_null();
+    if has_behavior || !error.contains(kind) {
         return None;
     }
 
@@ -196,9 +201,9 @@ fn missing_fields(
         return names_generator.then(|| vec![replace]);
     }
 
-    // In an ID conflict, the generator and the object clash only after `namespace:` has moved both.
-    // To replace the other object, the generator needs the namespace that the object is written
-    // with.
+    // Kustomize reports an ID conflict if the two are written with different namespaces, and the
+    // kustomization's `namespace:` then moves both into one. To replace the other object, the
+    // generator needs the namespace that the object is written with.
     let is_conflict = error.contains("ID conflict") && error.contains(&format!("/{name} {kind} "));
     if !is_conflict {
         return None;

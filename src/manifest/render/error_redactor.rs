@@ -2,6 +2,9 @@
 //!
 //! These programs may quote whole objects. Each such object is replaced by its kind and name, and
 //! all known secrets are redacted.
+//!
+//! To *learn* a secret is to register it with the [`Redactor`], which hides it from then on. Its
+//! methods `secret` and `object` do that for one value, and for all secrets of an object.
 
 use super::kustomization::Kustomization;
 use crate::{
@@ -26,7 +29,9 @@ const MAX_MESSAGE_BYTES: usize = 64 << 10;
 /// The advice that ends the note on an object that is defined twice.
 const REMOVE_ONE_ADVICE: &str = ": remove one of them";
 
-/// Removes the advice for this duplicate object from a message, because a repair gives its own.
+/// Removes [`REMOVE_ONE_ADVICE`] from the note that [`ErrorRedactor::redacted`] has added for this
+/// duplicate object. This is for a caller that has found a repair for the duplicate, and gives its
+/// own advice.
 pub(super) fn without_remedy(message: &str, kind: &str, name: &str) -> String {
     let Some(start) = message.find(&format!("; {kind} {name} is defined at ")) else {
         return message.to_owned();
@@ -170,11 +175,11 @@ impl ErrorRedactor {
         let end = offsets.find(|offset| *offset >= MAX_MESSAGE_BYTES).unwrap_or(message.len());
         let mut redacted = self.redactor.quoted(&self.replace_objects(&message[..end]));
 
-        let mut places: BTreeMap<(&str, &str), Vec<&Place>> = BTreeMap::new();
+        let mut places_by_object: BTreeMap<(&str, &str), Vec<&Place>> = BTreeMap::new();
         for ObjectDefinition { kind, name, place } in &self.definitions {
-            places.entry((kind.as_str(), name.as_str())).or_default().push(place);
+            places_by_object.entry((kind.as_str(), name.as_str())).or_default().push(place);
         }
-        for ((kind, name), places) in places {
+        for ((kind, name), places) in places_by_object {
             let [first, second, ..] = places[..] else { continue };
             if !name.is_empty() && redacted.contains(kind) && redacted.contains(name) {
                 redacted.push_str(&format!(

@@ -110,7 +110,9 @@ impl<'t> TemplateSources<'t> {
         let index = usize::try_from(line).ok()?.checked_sub(1)?;
         let text = self.rendered_lines.get(index)?.trim();
         match template.lines.get(text) {
+            // This is `None` if the template has the same text on several lines.
             Some(place) => place.clone(),
+            // The value may be templated: `image: redis` comes from `image: {{ .Values.image }}`.
             None => template.lines.get(yaml_key(text)?)?.clone(),
         }
     }
@@ -133,6 +135,7 @@ impl TemplateFile {
 
             let trimmed = content.trim();
             template.add_line(trimmed, &place);
+            // A line such as `spec:` is its own key. Adding it twice would mark it as ambiguous.
             if let Some(key) = yaml_key(trimmed)
                 && key != trimmed
             {
@@ -142,6 +145,7 @@ impl TemplateFile {
         template
     }
 
+    /// Records the location of `text`, or marks the text as ambiguous if it has one already.
     fn add_line(&mut self, text: &str, place: &Place) {
         self.lines
             .entry(text.to_owned())
@@ -201,17 +205,20 @@ pub(in crate::manifest) fn chart_files(chart: &Path, root: &BaseFolder) -> Vec<P
 fn is_read_by_helm(path: &Path, root: &BaseFolder) -> bool {
     match path.file_name().and_then(OsStr::to_str) {
         Some("Chart.yaml" | "values.yaml" | "values.schema.json") => true,
+        // Any other YAML file beside `Chart.yaml`, such as `values-prod.yaml`.
         _ if files::is_manifest_name(path) => false,
         Some(name) if path.under(root).is_dir() => !has_only_values(path, name, root),
+        // A template may read any other file.
         _ => true,
     }
 }
 
-/// Whether a folder of a chart holds values for environments or tests, and nothing that the chart's
-/// templates read.
+/// Whether a folder of a chart seems to hold only values for environments or tests, as `ci/` does.
+/// That is assumed if the folder has a non-standard name, and all its files are YAML or JSON.
 fn has_only_values(folder: &Path, name: &str, root: &BaseFolder) -> bool {
     let entries = root.entries(folder).unwrap_or_default();
-    !["templates", "charts", "crds", "files"].contains(&name)
+    let is_standard_folder = ["templates", "charts", "crds", "files"].contains(&name);
+    !is_standard_folder
         && entries.iter().all(|path| path.under(root).is_dir() || files::is_manifest_name(path))
 }
 

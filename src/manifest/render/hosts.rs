@@ -45,7 +45,8 @@ pub(in crate::manifest) async fn request_if_reachable<T>(
     let (scheme, host) = scheme_and_host(url);
     let host_outage = outage_cell(scheme, host);
 
-    // The probe runs only if this is the first request to the host.
+    // The first request to a host doubles as the probe. `get_or_init` runs `probe` only for that
+    // request, which then leaves its response in `probe_response`.
     let mut request = Box::pin(request);
     let mut probe_response = None;
     let probe = async {
@@ -60,6 +61,7 @@ pub(in crate::manifest) async fn request_if_reachable<T>(
 
     let response = match probe_response {
         Some(response) => response,
+        // An earlier request has shown that the host is reachable, so this one has not run yet.
         None => request.await,
     };
     response.map_err(RequestFailure::Refused)
@@ -70,13 +72,18 @@ fn outage_cell(scheme: &str, host: &str) -> Arc<OutageCell> {
     Arc::clone(outages.entry(format!("{scheme} {host}")).or_default())
 }
 
-/// Like [`request_if_reachable`], for a request that Helm makes. Without a name server or a proxy,
-/// Helm reaches only hosts that this machine can resolve, so it is not started for other hosts.
+/// Like [`request_if_reachable`], for a request that Helm makes.
+///
+/// If the name server is down, Helm would wait for it once for each host. So after the first such
+/// failure, Helm is started only for hosts that this machine still resolves, for example through
+/// `/etc/hosts`.
 pub(in crate::manifest) async fn helm_request_if_reachable<T>(
     url: &str,
     request: impl Future<Output = Result<T, String>>,
 ) -> Result<T, RequestFailure> {
     let (scheme, host) = scheme_and_host(url);
+    // A local lookup proves nothing if a proxy or a Helm plugin (as for `s3://`) makes the request,
+    // or if the host is an IPv6 address.
     let is_plugin_scheme = !["http", "https", "oci"].contains(&scheme);
     let is_ipv6_address = host.starts_with('[');
     if has_proxy() || is_plugin_scheme || is_ipv6_address {
@@ -104,6 +111,7 @@ async fn unless_unresolved<T>(
     if let Some(reason) = dns_outage.get()
         && !host_resolves.await
     {
+        // This imitates Helm's own error, so that `outage_reason` recognizes it.
         return Err(format!("Get \"https://{host}\": dial tcp: lookup: {reason}"));
     }
 
@@ -119,6 +127,7 @@ async fn unless_unresolved<T>(
 /// Returns the reason if an error says that the name server did not answer.
 fn dns_outage_reason(host: &str, error: &str) -> Option<String> {
     let reason = outage_reason(host, error)?;
+    // `no such host` is an answer, so the name server works.
     let is_dns_outage = error.contains("dial tcp: lookup ") && reason != "no such host";
     is_dns_outage.then_some(reason)
 }
@@ -131,7 +140,7 @@ fn scheme_and_host(url: &str) -> (&str, &str) {
     let authority = rest.split(['/', '?']).next().unwrap_or_default();
     let host = authority.rsplit('@').next().unwrap_or_default();
     match host.rsplit_once(':') {
-        // The colon begins a path, not a port.
+        // In `git@github.com:org/repo`, the colon begins a path and not a port.
         Some((name, suffix)) if suffix.parse::<u16>().is_err() => (scheme, name),
         _ => (scheme, host),
     }

@@ -113,6 +113,7 @@ impl InputGraph {
                 continue;
             }
 
+            // The node is taken out of the cache while it is used, and put back below.
             let node = self.nodes.remove(&path).unwrap_or_else(|| self.read_node(&path));
             inputs.files.extend(node.own.files.iter().cloned());
             inputs.may_be_incomplete |= node.own.may_be_incomplete;
@@ -132,6 +133,7 @@ impl InputGraph {
     }
 
     fn read_node(&mut self, path: &Path) -> InputNode {
+        // The current folder may be given as the empty path, which cannot be opened without a `.`.
         let explicit_path = Path::new(".").join(path);
         let Ok(canonical) = explicit_path.under(self.options.root()).canonicalize() else {
             return InputNode::default();
@@ -147,6 +149,8 @@ impl InputGraph {
         };
 
         let root = self.options.root();
+        // Symbolic links are inputs too. If `prod` is a link to `v2`, then both a change in `v2`
+        // and a new target of `prod` change what `prod/redis.yaml` renders.
         node.references.extend(with_link_target(explicit_path, root));
         let links = path.ancestors().filter(|ancestor| ancestor.under(root).is_symlink());
         node.own.files.extend(links.map(Path::to_owned));
@@ -169,7 +173,8 @@ impl InputGraph {
             releases = of_kustomization(&kustomization, &self.options.trust);
             node.own.may_be_incomplete = kustomization_may_redirect(&kustomization);
         } else if is_helmfile(file) {
-            releases = find_releases(&[], &[file.to_owned()], &self.options);
+            let helmfiles = [file.to_owned()];
+            releases = find_releases(&[], &helmfiles, &self.options);
         } else if may_declare_release(&text) {
             let objects = yaml::documents(&text, &Arc::new(file.to_owned()));
             releases = find_releases(&objects, &[], &self.options);
@@ -235,9 +240,11 @@ fn has_variable_in_path(object: &Object) -> bool {
         .any(|path| path.to_string().contains("${"))
 }
 
-/// Whether a patch or a replacement may point a release to other files.
+/// Whether a patch or a replacement may point a release to other files, because it touches one of
+/// the [`PATH_FIELDS`]. For example, it may change the `spec.path` of a Flux Kustomization.
 fn may_redirect(patch: &Value) -> bool {
-    // A replacement writes `spec.path` where a JSON patch writes `/spec/path`.
+    // A merge patch has the field itself. A JSON patch names it in the string `"/spec/path"`, and a
+    // replacement in the string `"spec.path"`. The last form is converted into the second here.
     let text = patch.to_string().replace("\"spec.", "\"/spec.").replace('.', "/");
     PATH_FIELDS
         .iter()
@@ -252,6 +259,7 @@ fn read_folder(folder: &Path, root: &BaseFolder) -> InputNode {
     if let Some(kustomization) = kustomization {
         node.references.push(kustomization);
     } else if node.own.files.is_empty() {
+        // The folder is neither a kustomization nor a chart with files.
         let entries = folder_entries(folder, root);
         node.references.extend(entries.filter(|path| is_input_of_plain_folder(path, root)));
     }
@@ -260,13 +268,14 @@ fn read_folder(folder: &Path, root: &BaseFolder) -> InputNode {
 
 /// Whether an entry counts as an input of a folder that is neither a chart nor a kustomization.
 fn is_input_of_plain_folder(path: &Path, root: &BaseFolder) -> bool {
+    // Flux leaves out the files that `.sourceignore` lists.
     if path.ends_with(SOURCE_IGNORE) {
         return true;
     }
     let is_subfolder = path.under(root).is_dir() && !path.under(root).is_symlink();
-    is_subfolder
-        || files::is_manifest_name(path)
-        || files::is_manifest_name(&path.with_extension(""))
+    // This is true for a name such as `helmfile.yaml.gotmpl`.
+    let is_manifest_with_suffix = files::is_manifest_name(&path.with_extension(""));
+    is_subfolder || files::is_manifest_name(path) || is_manifest_with_suffix
 }
 
 fn read_chart(chart: &Path, root: &BaseFolder) -> InputNode {
@@ -275,6 +284,7 @@ fn read_chart(chart: &Path, root: &BaseFolder) -> InputNode {
     let texts: Vec<String> =
         chart_files.iter().filter_map(|file| files::read_text(file, root).ok()).collect();
 
+    // Add the files that templates read, as in `{{ .Files.Get "conf/redis.conf" }}`.
     let texts_after_files = texts.iter().flat_map(|text| text.split(".Files").skip(1));
     let read_by_templates: BTreeSet<&str> = texts_after_files.map(path_read_by_template).collect();
     for path in read_by_templates {
@@ -283,13 +293,13 @@ fn read_chart(chart: &Path, root: &BaseFolder) -> InputNode {
 
     let links: Vec<PathBuf> =
         chart_files.iter().filter(|file| file.under(root).is_symlink()).cloned().collect();
-    let may_be_more = texts.iter().any(|text| may_render_release(text))
+    let may_be_incomplete = texts.iter().any(|text| may_render_release(text))
         || links.iter().any(|link| link.under(root).is_dir());
 
     let files = chart_files.iter().map(|file| files::normalize_path(file)).collect();
     let mut references = Release::chart_folders(chart, root);
     references.extend(links);
-    InputNode { own: RenderInputs { files, may_be_incomplete: may_be_more }, references }
+    InputNode { own: RenderInputs { files, may_be_incomplete }, references }
 }
 
 /// Whether a file of a chart may render a release of Flux or Argo CD.

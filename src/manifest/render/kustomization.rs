@@ -109,6 +109,7 @@ impl Kustomization {
     ) -> Result<Vec<Self>, ManifestError> {
         let mut kustomizations: Vec<Self> = Vec::new();
         traverse(folder, root, |folder| {
+            // `take` makes `edited` apply only to the first folder, and not to its bases.
             let Some(kustomization) = Self::edited_or_read(folder, edited.take(), root)? else {
                 return Ok(Vec::new());
             };
@@ -147,14 +148,16 @@ impl Kustomization {
         None
     }
 
-    /// Checks everything that kustomize is about to read: no file may exceed the limits for YAML,
-    /// and an untrusted change may not reach outside its repository.
+    /// Checks everything that kustomize is about to read. No file may exceed the size limits for
+    /// YAML. Manifests that `trust` confines, such as those of a pull request, may not reach
+    /// outside their repository.
     pub(in crate::manifest) fn check_references(
         folder: &Path,
         mut edited: Option<&Self>,
         trust: &Trust,
     ) -> Result<(), ManifestError> {
         traverse(&files::normalize_path(folder), trust.root(), |folder| {
+            // `take` makes `edited` apply only to the first folder, and not to its bases.
             Self::check_folder(folder, edited.take(), trust)
         })
     }
@@ -238,6 +241,8 @@ impl Kustomization {
 
     /// Returns the text of the patch entry at this JSON pointer, or `None` if it cannot be read.
     fn patch_text(&self, pointer: &str, entry: &Value) -> Option<PatchText> {
+        // An entry is a map with `patch` or `path`, or a string. A string is the patch itself if it
+        // has several lines, and otherwise a path.
         if let Some(patch) = entry["patch"].as_str() {
             return Some(PatchText::inline(
                 patch,
@@ -296,6 +301,8 @@ impl Patch {
         let is_pattern =
             self.name.contains(|c: char| !(c.is_alphanumeric() || matches!(c, '-' | '.')));
         let kind_matches = self.kind.is_empty() || self.kind == kind;
+        // The object may have got a prefix or a suffix since the patch was applied, so a patch for
+        // `redis` also matches `prod-redis`.
         let name_matches = self.name.is_empty() || is_pattern || name.contains(&self.name);
         kind_matches && name_matches
     }
@@ -307,7 +314,8 @@ fn may_be_path(string: &str) -> bool {
 
 /// Whether kustomize may load a reference. `path` is the reference taken as a local path.
 fn is_admitted(reference: &str, path: &Path, trust: &Trust) -> bool {
-    // Kustomize downloads anything that is not a file, with the credentials of this machine.
+    // Kustomize downloads anything that is not a file, with the credentials of this machine. A
+    // reference of several lines is an inline plugin configuration, although it has colons.
     let looks_like_url =
         !reference.contains('\n') && (reference.contains(':') || reference.contains("github.com"));
     if !path.under(trust.root()).exists() && looks_like_url {
@@ -317,7 +325,8 @@ fn is_admitted(reference: &str, path: &Path, trust: &Trust) -> bool {
     }
 }
 
-/// Removes the `?ref=` of a remote base, so that a change may pick another version of that base.
+/// Removes the `?ref=` of a remote base. If a base is trusted in one version, it is then admitted
+/// in any other version too.
 fn without_query(url: &str) -> &str {
     url.split('?').next().unwrap_or(url)
 }
@@ -338,7 +347,7 @@ fn check_size(file: &Path, root: &BaseFolder) -> Result<(), ManifestError> {
         return Ok(());
     }
     match yaml::read(&text, &Arc::new(files::normalize_path(file))) {
-        // The messages about an exceeded limit are those with "more than".
+        // Only the reader's messages about an exceeded limit contain "more than".
         Err(error) if error.message.contains("more than ") => {
             Err(ManifestError::NotYaml { place: error.place, words: error.message })
         }
@@ -365,7 +374,8 @@ pub(crate) fn kustomize_root_under(folder: &Path, root: &BaseFolder) -> PathBuf 
     let holds_all = |ancestor: &Path| folders.iter().all(|folder| folder.starts_with(ancestor));
     let levels_up = own_folder.ancestors().take_while(|ancestor| !holds_all(ancestor)).count();
 
-    // Prefer the path as the user wrote it, if that reaches far enough up.
+    // Prefer the path as the user wrote it, such as `k8s` for `k8s/overlays/prod`. If that path is
+    // too short to name the folder, as `prod` is, use the absolute path.
     let given = files::normalize_path(folder);
     match given.ancestors().nth(levels_up) {
         Some(home) if !home.as_os_str().is_empty() && !home.ends_with("..") => home.to_owned(),
@@ -390,6 +400,7 @@ pub(crate) fn folders_near(manifests: &Path, root: &BaseFolder) -> Vec<PathBuf> 
     let mut folders = vec![own_folder, home.clone()];
     let is_top_of_repository = home.join(".git").under(root).exists();
     if !is_top_of_repository {
+        // A path such as `.` or `..` has no last name to remove.
         let parent =
             if home.file_name().is_some() { home.with_file_name(".") } else { home.join("..") };
         folders.push(parent);

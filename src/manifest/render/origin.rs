@@ -1,8 +1,9 @@
 //! Finds where each field of an object that kustomize rendered was written: in its source file, in
 //! a patch, or in a kustomization.
 //!
-//! Kustomize only annotates each object with the file or generator that it came from. The fields
-//! are traced by comparing their rendered values with the source and the patches.
+//! Kustomize only annotates each object with the file or generator that it came from. A generator
+//! is an entry of `configMapGenerator` or `secretGenerator`. The fields are traced by comparing
+//! their rendered values with the source and the patches.
 //!
 //! A [`Place`] is a file with a line and a column. `Object::places` has one for each field, by the
 //! field's JSON pointer. Variables named `at` hold such pointers.
@@ -26,7 +27,8 @@ use std::{
     sync::Arc,
 };
 
-/// Stands for `..` in the copy of a kustomization that reads files outside its folder.
+/// A kustomization that reads a file outside its folder, such as `../redis.yaml`, may be built from
+/// a temporary copy. In the paths of that copy, this name stands for `..`.
 pub(in crate::manifest) const PARENT_FOLDER_ALIAS: &str = ".parent-folder";
 
 /// The annotation in which kustomize records where an object came from.
@@ -47,8 +49,11 @@ pub(in crate::manifest) struct FileNamer {
 }
 
 impl FileNamer {
-    pub(in crate::manifest) fn new(given: &Path, root: &BaseFolder) -> Result<Self, ManifestError> {
-        let folder = if given.under(root).is_dir() {
+    pub(in crate::manifest) fn new(
+        given: &Path,
+        base_folder: &BaseFolder,
+    ) -> Result<Self, ManifestError> {
+        let folder = if given.under(base_folder).is_dir() {
             given
         } else {
             given.parent().unwrap_or(Path::new(""))
@@ -56,12 +61,13 @@ impl FileNamer {
         let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
 
         let unreadable = |cause| ManifestError::Unreadable { path: given.to_owned(), cause };
-        let canonical_folder = folder.under(root).canonicalize().map_err(unreadable)?;
+        let canonical_folder = folder.under(base_folder).canonicalize().map_err(unreadable)?;
         let working_directory =
-            root.folder().and_then(|current| current.canonicalize()).map_err(unreadable)?;
+            base_folder.folder().and_then(|current| current.canonicalize()).map_err(unreadable)?;
         Ok(Self { given_folder: folder.to_owned(), canonical_folder, working_directory })
     }
 
+    /// Returns the name to show to the user for an absolute path.
     fn name(&self, path: &Path) -> PathBuf {
         match path.strip_prefix(&self.canonical_folder) {
             Ok(relative_path) => files::normalize_path(&self.given_folder.join(relative_path)),
@@ -76,7 +82,7 @@ pub(in crate::manifest) struct Origins {
     file_namer: FileNamer,
     /// The folder that kustomize ran on. The paths in its annotations are relative to it.
     rendered_in: PathBuf,
-    /// The outermost comes first.
+    /// The kustomization that was built, which is the outermost, and then those that it includes.
     kustomizations: Vec<Kustomization>,
     patches: Vec<Patch>,
     /// The documents of each source file that has been read.
@@ -106,7 +112,8 @@ impl Origins {
         }
     }
 
-    /// Registers the objects of a file that only kustomize has seen.
+    /// Registers the objects of a temporary file that was made for kustomize, such as the output of
+    /// a Helm chart. It cannot be read from disk later.
     pub(in crate::manifest) fn add_source(&mut self, path: PathBuf, objects: Vec<Object>) {
         self.sources.insert(path, objects);
     }
@@ -115,10 +122,13 @@ impl Origins {
     /// annotation.
     pub(in crate::manifest) fn relocate(&mut self, object: &mut Object) {
         let origin = take_origin_annotation(object);
+        // The old locations are lines of kustomize's output, which the user never sees.
         object.places.clear();
         object.place = Place::of_file(&*object.place.file);
         let Some(origin) = origin else { return };
 
+        // The annotation has `path` for an object from a file, with `repo` if that file is in a
+        // remote base. It has `configuredIn` for an object from a generator.
         if let Some(path) = origin["path"].as_str() {
             match origin["repo"].as_str() {
                 Some(repo) => object.place = Place::of_file(format!("{repo}/{path}")),
@@ -149,6 +159,7 @@ impl Origins {
 
         let mut finder =
             FieldFinder::new(&self.patches, object.kind(), source.name(), &self.kustomizations);
+        // The finder has the patches so far. The source goes in front of them, as the first layer.
         finder.layers.insert(0, source);
         object.places = finder.locate_all(&object.json);
     }
@@ -188,7 +199,13 @@ impl Origins {
 
     /// Locates the entries of a generated object that a patch has replaced.
     fn place_patched_entries(&self, object: &mut Object) {
-        let finder = FieldFinder::new(&self.patches, object.kind(), object.name(), &[]);
+        // A generated object has no source document, so all layers of this finder are patches.
+        let finder = FieldFinder::new(
+            &self.patches,
+            object.kind(),
+            object.name(),
+            /* kustomizations */ &[],
+        );
         for (key, value) in map(&object.json, "/data") {
             let at = pointer::join("/data", key);
             if let Some(patch) = finder.layers.iter().find(|patch| patch.at(&at) == Some(value)) {
@@ -200,8 +217,11 @@ impl Origins {
         }
     }
 
-    /// Locates each entry at the outermost generator that has its value. This is needed because
-    /// kustomize still names the base as the origin after `behavior: merge`.
+    /// Locates each entry of a ConfigMap or Secret at the outermost generator that has its value.
+    ///
+    /// An overlay's generator with `behavior: merge` may replace `redis.conf` in a ConfigMap of its
+    /// base. Kustomize still names the base as the origin, so the entry would be located in the
+    /// wrong file.
     fn place_merged_entries(&self, object: &mut Object) {
         let field = match object.kind() {
             "ConfigMap" => "/configMapGenerator",
@@ -209,6 +229,7 @@ impl Origins {
             _ => return,
         };
 
+        // The outermost kustomization comes last here, so that its locations overwrite the others.
         let mut merged = Vec::new();
         for Kustomization { folder, object: kustomization, root } in
             self.kustomizations.iter().rev()
@@ -292,7 +313,9 @@ fn take_origin_annotation(object: &mut Object) -> Option<Value> {
     yaml::embedded(&origin?)
 }
 
-/// Returns the pointer of the generator with the longest name that is part of `object_name`.
+/// Returns the pointer of the generator with the longest name that is part of `object_name`. The
+/// names are rarely equal, because kustomize turns `config` into something like
+/// `prod-config-7b2f9k`.
 fn find_generator(kustomization: &Object, field: &str, object_name: &str) -> Option<String> {
     kustomization
         .items_at(field)
@@ -326,13 +349,16 @@ fn source_document<'d>(documents: &'d [Object], object: &Object) -> Option<&'d O
 
 /// Finds where the fields of one rendered object were written.
 ///
-/// It walks the object and its layers side by side. `at` is the JSON pointer of a field in the
-/// rendered object. `layer_pointers` has the pointer of the same field in each layer, or `None` if
-/// that layer lacks it. The pointers differ where a list item has another index.
+/// A *layer* is a document that contributes fields to the object: its source, or a patch in the
+/// form of a partial object. The finder walks the object and its layers side by side.
+///
+/// `at` is the JSON pointer of a field in the rendered object. `layer_pointers` has the pointer of
+/// the same field in each layer, or `None` if that layer lacks it. The pointers differ where a list
+/// item has another index: the container at `/containers/1` may be `/containers/0` in a patch.
 struct FieldFinder<'f> {
-    /// The source, if the object has one, followed by the partial objects that patch it.
+    /// The source, if the object has one, followed by the patches that are partial objects.
     layers: Vec<&'f Object>,
-    /// The patches that are lists of JSON 6902 operations.
+    /// The patches that are lists of JSON 6902 operations, such as `{op: add, path: …, value: …}`.
     json_patches: Vec<&'f Object>,
     kustomizations: &'f [Kustomization],
 }
@@ -412,7 +438,8 @@ impl<'f> FieldFinder<'f> {
 
     /// Returns the location of one field.
     fn locate(&self, value: &Value, at: &str, layer_pointers: &[Option<String>]) -> Option<Place> {
-        // A map that an operation has replaced exists in the source too, with other content.
+        // An operation may replace a whole map, such as `resources`. The search below would stop at
+        // the source's old `resources`, because it does not compare the content of maps.
         if value.is_object()
             && let Some(place) = self.find_in_operations(value, at)
             && self.source_value(layer_pointers) != Some(value)
@@ -444,6 +471,7 @@ impl<'f> FieldFinder<'f> {
         for (layer, pointer) in self.layers.iter().zip(layer_pointers) {
             let Some(pointer) = pointer else { continue };
             let Some(written) = layer.at(pointer) else { continue };
+            // For a collection, it is enough that both are maps, or that neither is.
             let is_same = if is_collection {
                 written.is_object() == value.is_object()
             } else {
@@ -490,7 +518,8 @@ fn pointer_in_operation(operation: &Value, at: &str) -> Option<String> {
         return None;
     }
 
-    // An appended item has an index that the operation does not know, so skip the index.
+    // A path that ends in `/-` appends an item, whose index the operation does not know. So skip
+    // the index: for the path `/env/-`, the field `/env/3/name` is at `/value/name`.
     if path.ends_with("/-") {
         let from_index = rest.get(1..).unwrap_or_default();
         rest = from_index.find('/').map_or("", |slash| &from_index[slash..]);
@@ -551,7 +580,8 @@ fn label_field(kustomization: &Object, key: &str) -> Option<String> {
 }
 
 /// Returns the index of the same item in another version of its list. Items are matched by the key
-/// that identifies them in Kubernetes, else by value, else by position.
+/// that identifies them in Kubernetes, such as a container's `name`, else by value. Only a map or a
+/// list is matched by its position as a last resort.
 fn same_item(item: &Value, index: usize, others: &[Value]) -> Option<usize> {
     if let Some(key) = IDENTITY_KEYS.iter().find(|key| item.get(key).is_some()) {
         return others.iter().position(|other| other.get(key) == item.get(key));

@@ -27,7 +27,7 @@ pub(in crate::manifest) struct RenderPlan {
     pub(in crate::manifest) charts: Vec<PathBuf>,
     /// Files to be read as they are.
     pub(in crate::manifest) files: Vec<PathBuf>,
-    /// The objects of those files that have been parsed already.
+    /// The objects of those `files` that an earlier scan has parsed already.
     pub(in crate::manifest) parsed: BTreeMap<PathBuf, ManifestSet>,
 }
 
@@ -35,9 +35,9 @@ pub(in crate::manifest) struct RenderPlan {
 /// because those are not one set.
 pub(in crate::manifest) fn plan(
     path: &Path,
-    root: &BaseFolder,
+    base_folder: &BaseFolder,
 ) -> Result<RenderPlan, ManifestError> {
-    let plan = plan_for_path(path, root)?;
+    let plan = plan_for_path(path, base_folder)?;
     if plan.kustomizations.len() > 1 {
         return Err(ManifestError::Several {
             path: path.to_owned(),
@@ -47,8 +47,9 @@ pub(in crate::manifest) fn plan(
     Ok(plan)
 }
 
-fn plan_for_path(path: &Path, root: &BaseFolder) -> Result<RenderPlan, ManifestError> {
-    let is_folder = match std::fs::metadata(path.under(root)) {
+/// Returns the plan for a path, however many independent kustomizations it has.
+fn plan_for_path(path: &Path, base_folder: &BaseFolder) -> Result<RenderPlan, ManifestError> {
+    let is_folder = match std::fs::metadata(path.under(base_folder)) {
         Ok(metadata) => metadata.is_dir(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             return Err(ManifestError::Missing { path: path.to_owned() });
@@ -61,24 +62,28 @@ fn plan_for_path(path: &Path, root: &BaseFolder) -> Result<RenderPlan, ManifestE
         path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
     };
 
+    // The path of a `kustomization.yaml` or a `Chart.yaml` stands for its whole folder.
     let is_kustomization = files::is_kustomization_file(path)
-        || (is_folder && files::kustomization_in(path, root).is_some());
+        || (is_folder && files::kustomization_in(path, base_folder).is_some());
     if is_kustomization {
         return Ok(RenderPlan { kustomizations: vec![folder.to_owned()], ..RenderPlan::default() });
     }
-    if (is_folder || path.ends_with("Chart.yaml")) && is_chart(folder, root) {
-        return plan_for_chart(folder, root);
+    if (is_folder || path.ends_with("Chart.yaml")) && is_chart(folder, base_folder) {
+        return plan_for_chart(folder, base_folder);
     }
     if !is_folder {
         return Ok(RenderPlan { files: vec![path.to_owned()], ..RenderPlan::default() });
     }
-    plan_for_tree(&files::walk(path, root)?, root)
+    plan_for_tree(&files::walk(path, base_folder)?, base_folder)
 }
 
 /// Returns the plan for a folder that is neither a kustomization nor a chart itself.
-fn plan_for_tree(tree: &FolderListing, root: &BaseFolder) -> Result<RenderPlan, ManifestError> {
-    let charts = standalone_charts(tree, root)?;
-    let TreeKustomizations { top_level, referenced } = read_kustomizations(tree, root)?;
+fn plan_for_tree(
+    tree: &FolderListing,
+    base_folder: &BaseFolder,
+) -> Result<RenderPlan, ManifestError> {
+    let charts = standalone_charts(tree, base_folder)?;
+    let TreeKustomizations { top_level, referenced } = read_kustomizations(tree, base_folder)?;
 
     let mut plain_files = Vec::new();
     for file in &tree.files {
@@ -103,52 +108,56 @@ fn is_inside_any(path: &Path, folders: &[PathBuf]) -> bool {
 
 /// Returns the files of a path that holds only plain manifests. `None` for any other path, and for
 /// one that cannot be read.
-pub(crate) fn plain_files(path: &Path, root: &BaseFolder) -> Option<Vec<PathBuf>> {
-    if path == Path::new(STANDARD_INPUT) || is_chart(path, root) {
+pub(crate) fn plain_files(path: &Path, base_folder: &BaseFolder) -> Option<Vec<PathBuf>> {
+    if path == Path::new(STANDARD_INPUT) || is_chart(path, base_folder) {
         return None;
     }
 
-    let plan = plan(path, root).ok()?;
+    let plan = plan(path, base_folder).ok()?;
     let is_rendered = !plan.kustomizations.is_empty() || !plan.charts.is_empty();
-    if is_rendered || plan.files.iter().any(|file| has_compose_content(file, root)) {
+    if is_rendered || plan.files.iter().any(|file| has_compose_content(file, base_folder)) {
         return None;
     }
     Some(plan.files)
 }
 
-fn has_compose_content(file: &Path, root: &BaseFolder) -> bool {
-    files::read_text(file, root).is_ok_and(|text| is_compose(&text))
+fn has_compose_content(file: &Path, base_folder: &BaseFolder) -> bool {
+    files::read_text(file, base_folder).is_ok_and(|text| is_compose(&text))
 }
 
-/// Whether a folder is a chart that can produce objects.
-pub(in crate::manifest) fn is_chart(folder: &Path, root: &BaseFolder) -> bool {
-    let Ok(chart_yaml) = files::read_text(&folder.join("Chart.yaml"), root) else { return false };
+/// Whether a folder is a chart that can produce objects: it has a `Chart.yaml`, and templates or
+/// dependencies.
+pub(in crate::manifest) fn is_chart(folder: &Path, base_folder: &BaseFolder) -> bool {
+    let Ok(chart_yaml) = files::read_text(&folder.join("Chart.yaml"), base_folder) else {
+        return false;
+    };
     chart_yaml.contains("dependencies:")
         || ["templates", "charts", "requirements.yaml"]
             .iter()
-            .any(|part| folder.join(part).under(root).exists())
+            .any(|part| folder.join(part).under(base_folder).exists())
 }
 
 /// Returns the plan for a chart. Templates that are all plain YAML are read without Helm.
 pub(in crate::manifest) fn plan_for_chart(
     chart: &Path,
-    root: &BaseFolder,
+    base_folder: &BaseFolder,
 ) -> Result<RenderPlan, ManifestError> {
     let templates = chart.join("templates");
-    let needs_helm = helm::first_template(chart, root)?.is_some()
-        || chart.join("charts").under(root).is_dir()
-        || !templates.under(root).is_dir();
+    let has_template_or_dependency = helm::first_template(chart, base_folder)?.is_some();
+    let needs_helm = has_template_or_dependency
+        || chart.join("charts").under(base_folder).is_dir()
+        || !templates.under(base_folder).is_dir();
     if needs_helm {
         return Ok(RenderPlan { charts: vec![chart.to_owned()], ..RenderPlan::default() });
     }
-    Ok(RenderPlan { files: files::walk(&templates, root)?.files, ..RenderPlan::default() })
+    Ok(RenderPlan { files: files::walk(&templates, base_folder)?.files, ..RenderPlan::default() })
 }
 
 /// Returns the charts that Helm renders on their own: not for a kustomization, and not as part of
 /// another chart.
 fn standalone_charts(
     tree: &FolderListing,
-    root: &BaseFolder,
+    base_folder: &BaseFolder,
 ) -> Result<Vec<PathBuf>, ManifestError> {
     let mut charts: Vec<PathBuf> = Vec::new();
     for chart in &tree.charts {
@@ -157,7 +166,8 @@ fn standalone_charts(
         if is_subchart || is_inside_any(chart, &tree.kustomizations) {
             continue;
         }
-        if helm::first_template(chart, root)?.is_some() {
+        // A chart with no `{{` in its templates and no dependencies is read as plain files instead.
+        if helm::first_template(chart, base_folder)?.is_some() {
             charts.push(chart.clone());
         }
     }
@@ -166,20 +176,21 @@ fn standalone_charts(
 
 /// How the kustomizations below a folder relate to each other.
 struct TreeKustomizations {
-    /// The folders of those that are not components, and that no other one refers to.
+    /// The folders of the kustomizations that are built on their own: no other one refers to them,
+    /// and their kind is not `Component`.
     top_level: Vec<PathBuf>,
-    /// Every path that any of them refers to.
+    /// Every file and folder that any of the kustomizations refers to.
     referenced: BTreeSet<PathBuf>,
 }
 
 fn read_kustomizations(
     tree: &FolderListing,
-    root: &BaseFolder,
+    base_folder: &BaseFolder,
 ) -> Result<TreeKustomizations, ManifestError> {
     let mut referenced = BTreeSet::new();
     let mut components = BTreeSet::new();
     for folder in &tree.kustomizations {
-        let Some(kustomization) = Kustomization::read(folder, root)? else { continue };
+        let Some(kustomization) = Kustomization::read(folder, base_folder)? else { continue };
         if kustomization.object.kind() == "Component" {
             components.insert(folder.clone());
         }
@@ -201,31 +212,34 @@ pub(in crate::manifest) fn hints_at_redis(text: &str) -> bool {
         || ["6379", "helmCharts"].iter().any(|word| text.contains(word))
 }
 
-fn file_hints_at_redis(file: &Path, root: &BaseFolder) -> bool {
-    files::read_text(file, root).is_ok_and(|text| hints_at_redis(&text))
+fn file_hints_at_redis(file: &Path, base_folder: &BaseFolder) -> bool {
+    files::read_text(file, base_folder).is_ok_and(|text| hints_at_redis(&text))
 }
 
 /// Whether rendering a folder may produce a Redis. In doubt the answer is yes.
-pub(in crate::manifest) fn may_lead_to_redis(folder: &Path, root: &BaseFolder) -> bool {
-    if files::kustomization_in(folder, root).is_some() {
-        return kustomization_may_lead_to_redis(folder, root);
+pub(in crate::manifest) fn may_lead_to_redis(folder: &Path, base_folder: &BaseFolder) -> bool {
+    if files::kustomization_in(folder, base_folder).is_some() {
+        return kustomization_may_lead_to_redis(folder, base_folder);
     }
 
-    let Ok(tree) = files::walk(&Path::new(".").join(folder), root) else { return true };
-    tree.files.iter().any(|file| file_hints_at_redis(file, root))
-        || tree.kustomizations.iter().any(|folder| kustomization_may_lead_to_redis(folder, root))
+    let Ok(tree) = files::walk(&Path::new(".").join(folder), base_folder) else { return true };
+    tree.files.iter().any(|file| file_hints_at_redis(file, base_folder))
+        || tree
+            .kustomizations
+            .iter()
+            .any(|folder| kustomization_may_lead_to_redis(folder, base_folder))
 }
 
-fn kustomization_may_lead_to_redis(folder: &Path, root: &BaseFolder) -> bool {
-    let Ok(kustomizations) = Kustomization::read_all(folder, root) else { return true };
+fn kustomization_may_lead_to_redis(folder: &Path, base_folder: &BaseFolder) -> bool {
+    let Ok(kustomizations) = Kustomization::read_all(folder, base_folder) else { return true };
     if kustomizations.is_empty() {
         return true;
     }
 
     for kustomization in &kustomizations {
         let may_have_redis = kustomization.remote_base().is_some()
-            || file_hints_at_redis(&kustomization.object.place.file, root)
-            || kustomization.references().iter().any(|file| file_hints_at_redis(file, root));
+            || file_hints_at_redis(&kustomization.object.place.file, base_folder)
+            || kustomization.references().iter().any(|file| file_hints_at_redis(file, base_folder));
         if may_have_redis {
             return true;
         }

@@ -48,6 +48,7 @@ pub(in crate::manifest) async fn run(
     let stderr = String::from_utf8_lossy(&output.stderr);
     let stdout = String::from_utf8_lossy(&output.stdout);
 
+    // A failed `helm repo update` may exit with 0, so the status alone is not enough.
     let update_error = repo_update_error(&stdout);
     if !output.status.success() || update_error.is_some() {
         let note = if program.ends_with("helm") { note_on_old_helm().await } else { "" };
@@ -65,6 +66,7 @@ pub(in crate::manifest) async fn run(
 /// Sets up the environment and the working directory for a program.
 fn build_command(program: &Path, trust: &Trust) -> Command {
     let mut command = Command::new(program);
+    // An untrusted change gets only a restricted set of environment variables.
     if let Some(environment) = trust.environment() {
         command.env_clear().envs(environment);
     }
@@ -73,14 +75,15 @@ fn build_command(program: &Path, trust: &Trust) -> Command {
     if std::env::var_os("GOGC").is_none() {
         command.env("GOGC", "400");
     }
+    // Relative paths may refer to a copy of the repository. The program must then start there.
     if trust.root() != BaseFolder::CURRENT {
         command.current_dir(Path::new(".").under(trust.root()));
     }
     command
 }
 
-/// Returns the reason why `helm repo update` failed. Helm prints it on standard output, and Helm 3
-/// then exits with 0.
+/// Returns the reason why `helm repo update` failed. Helm prints it on standard output, on the line
+/// after `...Unable to get an update`, and Helm 3 then exits with 0.
 fn repo_update_error(stdout: &str) -> Option<&str> {
     stdout.lines().skip_while(|line| !line.starts_with("...Unable to get an update")).nth(1)
 }
@@ -113,7 +116,7 @@ fn error_message(output: &str) -> String {
         .unwrap_or_else(|| plain_error(output, error_line))
 }
 
-/// Returns the `err` field of a record from kubectl's logger.
+/// Returns the `err` field of a record from kubectl's logger, which is written as `err="MESSAGE"`.
 fn logged_error(output: &str, error_line: &str) -> Option<String> {
     if let Some((_, quoted)) = error_line.split_once(" err=")
         && let Ok(message) = serde_json::from_str::<String>(quoted)
@@ -143,7 +146,8 @@ fn multiline_helm_error(output: &str) -> Option<String> {
         return Some(lines.join(" "));
     }
 
-    // A chart's own message has several lines, and so has a list of schema violations.
+    // `execution error` starts a message from the chart's own `fail` or `required`, and
+    // `values don't meet` starts a list of schema violations. Both may have several lines.
     if ["execution error", "values don't meet"].iter().any(|start| message.starts_with(start)) {
         let words: Vec<&str> = message
             .lines()
@@ -166,6 +170,7 @@ fn plain_error(output: &str, error_line: &str) -> String {
         .collect();
     let from_error_line = lines.join("\n");
 
+    // kubectl's message is everything from that line on. Helm's is only the line itself.
     let message = from_error_line
         .strip_prefix("error:")
         .or_else(|| error_line.strip_prefix("Error:"))

@@ -20,9 +20,9 @@ use std::{ops::Range, path::Path};
 use style::{FileStyle, is_json};
 use syntax::{SyntaxNode, SyntaxTree, indentation, line_start};
 
-/// The number of lines that [`Edit::Replace`] searches whatever their indentation, since a value
-/// may follow its name on a later line. After these, the search goes on while the lines are
-/// indented more than the first one.
+/// [`Edit::Replace`] always searches this many lines, because a value may follow its name on a
+/// later line, as `- "100mb"` follows `- --maxmemory`. Further lines are searched only while they
+/// are indented more than the first one.
 const SEARCHED_LINES: usize = 4;
 
 /// A byte range of the old text, and the text that replaces it.
@@ -31,15 +31,21 @@ type Splice = (Range<usize>, String);
 /// One change of one file.
 #[derive(Clone, Debug)]
 pub(crate) enum Edit {
-    /// Sets the key or list entry at `place` to `value`. If there are `keys`, they are added as
-    /// nested maps, and the innermost one gets the value. `is_entry` says that `place` is expected
-    /// to be a list entry and not a key.
+    /// Sets the key or list entry at `place` to `value`.
+    ///
+    /// If there are `keys`, they are added below it as nested maps. For example, the keys `limits`
+    /// and `memory` at `resources` give `resources: {limits: {memory: VALUE}}`.
+    ///
+    /// In `- name: redis`, a list entry and its first key start at the same place. `is_entry` says
+    /// that the entry is meant.
     Set { place: Place, is_entry: bool, keys: Vec<String>, value: Value },
     /// Appends to the list under the key at `place`, or to a command line written as one string.
     Push { place: Place, values: Vec<Value> },
     /// Inserts entries at the start of the block list under the key at `place`.
     Prepend { place: Place, values: Vec<Value> },
     /// Replaces the first `from` that follows the first `after`, starting at the line of `place`.
+    /// For example, `after` is the name of a setting, `from` its old value and `to` its new one.
+    /// `after` may be empty.
     Replace { place: Place, after: String, from: String, to: String },
     /// Inserts lines above the line of `place`, with the same indentation.
     Insert { place: Place, lines: Vec<String> },
@@ -55,8 +61,8 @@ pub(crate) enum Edit {
     FirstOf(Vec<Self>),
 }
 
-/// A splice, with the range of the text that it affects. The edit is refused if that range lies in
-/// a value that a YAML alias repeats elsewhere.
+/// A splice that has yet to be checked against YAML aliases. If `affected` lies in a value with an
+/// anchor (`&x`) that an alias (`*x`) repeats, the edit is refused, because it would change both.
 struct PlannedSplice {
     splice: Splice,
     affected: Range<usize>,
@@ -74,6 +80,7 @@ impl Edit {
             nearest_existing = parent;
         }
 
+        // A pointer without a parent is the whole document, which counts as an entry of the file.
         let is_entry = pointer::parent(nearest_existing)
             .is_none_or(|parent| object.at(parent).is_some_and(Value::is_array));
         Self::Set { place: object.place_of(nearest_existing), is_entry, keys, value: value.into() }
@@ -147,6 +154,8 @@ impl Edit {
         let style = FileStyle::detect(text, &syntax.documents);
         let planned = match self {
             Self::Set { place, is_entry, keys, value } => {
+                // `is_entry` is only a preference. If nothing of that kind starts at the place,
+                // take the other kind.
                 let node = syntax
                     .find(text, place, *is_entry)
                     .or_else(|| syntax.find(text, place, !is_entry))?;
@@ -320,6 +329,7 @@ fn append_lines(text: &str, lines: &str) -> Splice {
 fn replace_value(text: &str, node: &SyntaxNode, value: &Value, style: FileStyle) -> Splice {
     let is_block_collection = !node.is_flow && !node.children.is_empty();
     let end = content_end(text, node);
+    // A node without a key is a list entry, a whole document or a value in a flow map.
     let Some(key) = node.key else {
         if is_block_collection {
             return (node.range.start..end, style.entry(value, node.indent()));
@@ -334,30 +344,36 @@ fn replace_value(text: &str, node: &SyntaxNode, value: &Value, style: FileStyle)
         return replace_keeping_comment(text, start..line_end, style.after_key(value, key.indent));
     }
 
-    // A script is a multi-line string, which is written as a block scalar.
-    let has_script = style::has_block_scalar(value);
-    let script_replaces_flow = node.is_flow && has_script;
-    let prefers_block = is_block_collection || script_replaces_flow || node.range.is_empty();
+    // The new value is written in block style if it replaces a block, or the blank after `key:`. So
+    // is a value with a multi-line string, such as a script, if it replaces a flow collection or
+    // ends its line.
+    let is_blank = node.range.is_empty();
+    let is_multi_line = style::has_block_scalar(value);
+    let prefers_block = is_block_collection || is_blank || (node.is_flow && is_multi_line);
     let ends_line = text[end..].lines().next().is_none_or(str::is_empty);
+
     let after_colon = start..end.max(start);
     if prefers_block && value.is_string() && !ends_line {
-        // A block scalar would take in the comment that follows.
+        // A comment follows the old value, as in `key: # why`. After a block scalar (`|`), it would
+        // become part of the string.
         (after_colon, format!(" {}", style.inline(value)))
-    } else if prefers_block || (ends_line && has_script) {
+    } else if prefers_block || (ends_line && is_multi_line) {
         replace_keeping_comment(text, after_colon, style.after_key(value, key.indent))
     } else {
         (node.range.clone(), style.inline(value))
     }
 }
 
-/// Replaces what follows a colon, and keeps the comment on the first line of a block.
+/// Returns the splice that replaces `old`, the text after a key's colon. A comment on the key's
+/// line, as in `args: # why`, stays on that line.
 fn replace_keeping_comment(text: &str, old: Range<usize>, mut replacement: String) -> Splice {
-    let header = text[old.clone()].lines().next().unwrap_or_default();
-    if let Some(comment_start) = header.find(" #")
-        && !header[..comment_start].contains(['"', '\''])
+    let rest_of_key_line = text[old.clone()].lines().next().unwrap_or_default();
+    // After a quote, the `#` may be part of a string, as in `"a #1"`.
+    if let Some(comment_start) = rest_of_key_line.find(" #")
+        && !rest_of_key_line[..comment_start].contains(['"', '\''])
     {
         let first_line_end = replacement.find('\n').unwrap_or(replacement.len());
-        replacement.insert_str(first_line_end, &header[comment_start..]);
+        replacement.insert_str(first_line_end, &rest_of_key_line[comment_start..]);
     }
     (old, replacement)
 }
@@ -377,6 +393,8 @@ fn add_map_key(
 
     let field = serde_json::json!({ key: value });
     let Some(previous) = value_before_new_key(map, value) else {
+        // The map has no keys yet, so it is replaced as a whole. It is either blank, as in
+        // `labels:`, or `{}`. Anything else is a scalar.
         let is_blank_value = map.key.is_some() && map.range.is_empty();
         if is_blank_value {
             return Some(replace_value(text, map, &field, style));
@@ -391,7 +409,9 @@ fn add_map_key(
     }
 
     let indent = map.indent();
-    let added = if map.children.iter().any(is_filled_flow_map) && !style::has_block_scalar(&field) {
+    // Beside a field such as `limits: {memory: 1Gi}`, the new field is written on one line too.
+    let has_flow_sibling = map.children.iter().any(is_filled_flow_map);
+    let added = if has_flow_sibling && !style::has_block_scalar(&field) {
         format!("\n{:indent$}{inline_field}", "")
     } else {
         style.fields(&field, indent)
@@ -405,8 +425,9 @@ fn is_filled_flow_map(node: &SyntaxNode) -> bool {
 
 /// Returns the value of the map after which a new key goes, or `None` if the map is empty.
 ///
-/// The position follows the usual style: short fields go beside the scalar values of a map, and
-/// lists of objects at its end.
+/// In a nested block map, the key goes after the last scalar value: in a container, for example,
+/// after `image` and above the list of `ports`. A list of objects goes at the end, and so does any
+/// key of a flow map or a top-level map.
 fn value_before_new_key<'n>(map: &'n SyntaxNode, new_value: &Value) -> Option<&'n SyntaxNode> {
     let is_nested_block_map = !map.is_flow && map.indent() > 0;
     let is_list_of_objects = new_value[0].is_object();
@@ -465,7 +486,8 @@ fn append_words(text: &str, node: &SyntaxNode, words: &[Value]) -> Option<Splice
     let last_line_start = text[..end].rfind('\n').map_or(0, |line_end| line_end + 1);
     let ends_below_key = node.key.is_some_and(|key| key.after_colon <= last_line_start);
     let separator = if ends_below_key {
-        format!("\n{:1$}", "", indentation(&text[last_line_start..]))
+        let last_line_indent = indentation(&text[last_line_start..]);
+        format!("\n{:last_line_indent$}", "")
     } else {
         " ".into()
     };

@@ -2,8 +2,11 @@
 //! checked before it is written.
 //!
 //! An edit names its target by a [`Place`], which normally is a file, a line and a column.
-//! [`with_field_addresses`] puts the object's index and the field's JSON pointer where the file
-//! name was. The edits that are then computed from that set lead back to fields.
+//! [`with_field_addresses`] replaces each file name with a field address: the object's index in the
+//! set and the field's JSON pointer, such as `2/data/redis.conf`. A fix that is computed from that
+//! copy of the set has such addresses in its edits, and [`ManifestSet::edited`] follows them.
+//!
+//! A splice is a byte range of a string, with the text that replaces it.
 
 use super::{Edit, Splice, append_lines, apply_splices, find_after, syntax::line_start};
 use crate::manifest::{
@@ -34,7 +37,8 @@ impl FieldAddress {
 
 /// Returns a copy of the set in which each place is the address of its field.
 ///
-/// The field itself is on line 1, so the first line of a string value is line 2.
+/// Every field is on line 1. A line inside a string value is counted as if the string began below
+/// its key, as it does after `redis.conf: |`. So the first line of a string is line 2.
 pub(crate) fn with_field_addresses(set: &ManifestSet) -> ManifestSet {
     let mut set = set.clone();
     for (index, object) in set.objects.iter_mut().enumerate() {
@@ -55,43 +59,43 @@ fn address_as_place(object_index: usize, field_pointer: &str) -> Place {
 fn all_pointers(root: &Value) -> Vec<String> {
     let mut pointers = Vec::new();
     let mut pending = vec![(String::new(), root)];
-    while let Some((at, value)) = pending.pop() {
+    while let Some((value_pointer, value)) = pending.pop() {
         match value {
             Value::Object(fields) => {
                 for (key, field) in fields {
-                    pending.push((pointer::join(&at, key), field));
+                    pending.push((pointer::join(&value_pointer, key), field));
                 }
             }
             Value::Array(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    pending.push((format!("{at}/{index}"), item));
+                    pending.push((format!("{value_pointer}/{index}"), item));
                 }
             }
             _ => {}
         }
-        pointers.push(at);
+        pointers.push(value_pointer);
     }
     pointers
 }
 
 impl Object {
-    fn is_base64_field(&self, at: &str) -> bool {
-        self.kind() == "Secret" && at.starts_with("/data/")
+    fn is_base64_field(&self, field_pointer: &str) -> bool {
+        self.kind() == "Secret" && field_pointer.starts_with("/data/")
     }
 
     /// Returns the string at a pointer. The data of a Secret is decoded.
-    pub(crate) fn text_at(&self, at: &str) -> Option<String> {
-        if self.is_base64_field(at) {
-            String::from_utf8(json::bytes(self.at(at)?)?).ok()
+    pub(crate) fn text_at(&self, field_pointer: &str) -> Option<String> {
+        if self.is_base64_field(field_pointer) {
+            String::from_utf8(json::bytes(self.at(field_pointer)?)?).ok()
         } else {
-            self.str_at(at).map(str::to_owned)
+            self.str_at(field_pointer).map(str::to_owned)
         }
     }
 
     /// Sets the string at a pointer. The data of a Secret is encoded.
-    pub(in crate::manifest) fn set_text(&mut self, at: &str, text: String) {
-        let stored = if self.is_base64_field(at) { STANDARD.encode(text) } else { text };
-        pointer::set(&mut self.json, at, stored.into());
+    pub(in crate::manifest) fn set_text(&mut self, field_pointer: &str, text: String) {
+        let stored = if self.is_base64_field(field_pointer) { STANDARD.encode(text) } else { text };
+        pointer::set(&mut self.json, field_pointer, stored.into());
     }
 }
 
@@ -119,7 +123,9 @@ impl ManifestSet {
 
 /// Returns the offset of the place's line in a field's text, or 0 if the text has no such line.
 fn line_offset(text: &str, place: &Place) -> usize {
-    line_start(text, place.line.saturating_sub(1)).unwrap_or(0)
+    // Line 1 of a place is the field's key, and line 2 is the first line of its text.
+    let line_in_text = place.line.saturating_sub(1);
+    line_start(text, line_in_text).unwrap_or(0)
 }
 
 /// Makes edits to a copy of a set. Its methods return `None` if an edit does not fit.
@@ -160,6 +166,7 @@ impl ObjectEditor {
                 self.set.add(object.clone());
             }
             Edit::FirstOf(edits) => return edits.iter().find_map(|edit| self.apply(edit)),
+            // This edit changes Helm values, which are not objects of the set.
             Edit::Merge { .. } => return None,
         }
         Some(())
@@ -180,8 +187,9 @@ impl ObjectEditor {
         let address = FieldAddress::from_place(place)?;
         let object = self.set.objects.get_mut(address.object_index)?;
 
-        // A top-level key of a Compose service has no counterpart in the workload that is made from
-        // that service, so there is nothing to set.
+        // A Compose service is converted to a workload. A key that is added to the service itself,
+        // such as `restart`, has no counterpart in that workload. The edit counts as made, although
+        // nothing changes.
         if object.is_of_compose() && address.pointer.is_empty() {
             return Some(());
         }
@@ -216,7 +224,9 @@ impl ObjectEditor {
     fn replace(&mut self, place: &Place, after: &str, from: &str, to: &str) -> Option<()> {
         let address = FieldAddress::from_place(place)?;
         if let Some(text) = self.text_at(&address) {
-            // A script may collect its arguments above the line that passes them.
+            // Search from the place's line first, and then from the top. A script may have
+            // `ARGS="--save 60"` some lines above the `redis-server $ARGS` that the place points
+            // to.
             let range = find_after(&text, line_offset(&text, place), after, from)
                 .or_else(|| find_after(&text, 0, after, from));
             if let Some(range) = range {
@@ -234,7 +244,8 @@ impl ObjectEditor {
     }
 
     /// Returns the other fields that may hold the value of a container's argument: the next
-    /// argument, then each environment variable.
+    /// argument, as in `[--maxmemory, 100mb]`, then each environment variable. Returns `None` if
+    /// `argument` is not an entry of a list.
     fn possible_value_fields(&self, argument: &FieldAddress) -> Option<Vec<FieldAddress>> {
         let object_index = argument.object_index;
         let (list, position) = argument.pointer.rsplit_once('/')?;

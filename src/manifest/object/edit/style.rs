@@ -1,4 +1,7 @@
 //! Formats values as YAML or JSON, in the style of the file that they are added to.
+//!
+//! YAML has two styles: "flow" is `{a: 1}` on one line, and "block" has one indented entry per
+//! line. A block scalar is a multi-line string after `|`.
 
 use super::syntax::SyntaxNode;
 use crate::manifest::object::scalar;
@@ -121,6 +124,8 @@ pub(super) fn has_block_scalar(value: &Value) -> bool {
 
 /// Whether the text has a line break, and a literal block scalar (`|`) holds it unchanged.
 fn fits_block_scalar(text: &str) -> bool {
+    // After a plain `|`, a leading space would be read as indentation, and blank lines at the end
+    // would be dropped.
     let has_outer_blanks = text.starts_with([' ', '\n']) || text.ends_with("\n\n");
     text.contains('\n') && !has_outer_blanks && text.split('\n').all(is_safe_block_line)
 }
@@ -164,11 +169,13 @@ fn flow_yaml(value: &Value) -> String {
 
 /// Whether the text is a simple word that YAML reads back as the same string.
 fn needs_no_quotes(text: &str) -> bool {
-    // One colon is allowed if a slash follows it, as in a URL.
-    let has_safe_characters = text
-        .replacen(":/", "/", 1)
+    // One colon is allowed if a slash follows it, as in `redis://host`, so take that one out before
+    // the check.
+    let without_url_colon = text.replacen(":/", "/", 1);
+    let has_safe_characters = without_url_colon
         .chars()
         .all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter));
     let is_simple_word = text.len() > 1 && !text.starts_with(':') && has_safe_characters;
+    // Without quotes, words such as `yes` and `6379` would be read as a boolean and a number.
     is_simple_word && scalar::resolve(text) == Some(Value::from(text))
 }

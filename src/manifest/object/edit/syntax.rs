@@ -1,5 +1,8 @@
 //! Parses a YAML file or a Helm template into a tree that knows where each value is in the text, so
 //! that a fix can change one value and leave the rest of the file as it is.
+//!
+//! YAML has two styles: "flow" is `{a: 1}` on one line, and "block" has one indented entry per
+//! line. A [`Place`] is a file with a line and a column.
 
 use crate::manifest::{
     Place,
@@ -40,19 +43,22 @@ pub(super) struct KeyPosition {
 #[derive(Default)]
 pub(super) struct SyntaxTree {
     pub(super) documents: Vec<SyntaxNode>,
-    /// The ranges of the values that an alias refers to.
+    /// The ranges of the values that have an anchor (`&x`) to which an alias (`*x`) refers.
     aliased: Vec<Range<usize>>,
 }
 
 impl SyntaxTree {
-    /// Parses the text with its template actions masked, or else as it is.
+    /// Parses the text. Helm's `{{ … }}` actions are not YAML, so they are masked first. If the
+    /// masked text does not parse, the original text is tried.
     pub(super) fn parse(text: &str) -> Self {
         Self::parse_leniently(&mask_template_actions(text))
             .or_else(|| Self::parse_leniently(text))
             .unwrap_or_default()
     }
 
-    /// Also accepts quoted values that are indented too little, as kubectl does.
+    /// Parses the text, and also accepts a quoted value whose later lines are indented too little,
+    /// as kubectl does. Our parser refuses such a value, so the second try has it replaced with
+    /// spaces.
     fn parse_leniently(text: &str) -> Option<Self> {
         Self::parse_strictly(text).or_else(|| Self::parse_strictly(&BlankedText::new(text)?.text))
     }
@@ -90,11 +96,14 @@ impl SyntaxTree {
 
     /// With `wants_entry`, returns the list entry or document that starts at a place. Otherwise
     /// returns the value of the key at that place.
+    ///
+    /// The place alone does not decide this: in `- name: redis`, the entry and its first key both
+    /// start at `name`.
     pub(super) fn find(&self, text: &str, place: &Place, wants_entry: bool) -> Option<&SyntaxNode> {
         let line = &text[line_start(text, place.line)?..];
 
-        // In a template, a place points to the start of its line, so it may be on the dash of an
-        // entry.
+        // A place in a Helm template points to the first character of its line. In `- name: redis`
+        // that is the dash, but the node starts two columns later.
         let is_at_dash =
             line.trim_start().starts_with("- ") && indentation(line) as u64 + 1 == place.column;
         let column = if is_at_dash { place.column + 2 } else { place.column };
@@ -182,9 +191,9 @@ fn find_in_entries(
 }
 
 impl SyntaxNode {
-    /// Completes a map or list once it has all its children. `end_event` is the offset of the
+    /// Completes a map or list once it has all its children. `end_offset` is the offset of the
     /// parser's end event, which in flow style is the closing bracket.
-    fn finish_collection(&mut self, text: &str, end_event: usize) -> Option<()> {
+    fn finish_collection(&mut self, text: &str, end_offset: usize) -> Option<()> {
         if !self.is_flow && !self.is_list {
             for pair in self.children.chunks_exact_mut(2) {
                 let [key, value] = pair else { continue };
@@ -192,12 +201,13 @@ impl SyntaxNode {
             }
         }
 
-        self.range.end = if self.is_flow { end_event + 1 } else { self.children.last()?.range.end };
+        self.range.end =
+            if self.is_flow { end_offset + 1 } else { self.children.last()?.range.end };
         Some(())
     }
 
-    /// Records where this value's key is. A value that is left out gets an empty range after the
-    /// key's colon.
+    /// Records where this value's key is. A value that is left out, as in `labels:`, gets an empty
+    /// range after the key's colon.
     fn link_to_key(&mut self, text: &str, key: &Self) -> Option<()> {
         let after_colon = key.range.end + text[key.range.end..].find(':')? + 1;
         self.key = Some(KeyPosition { after_colon, indent: key.column() });
@@ -272,8 +282,10 @@ pub(super) fn indentation(line: &str) -> usize {
     line.len() - line.trim_start_matches([' ', '\t']).len()
 }
 
-/// Turns a Helm template into YAML of the same length. An action (`{{ … }}`) becomes spaces if it
-/// has its lines to itself, and letters otherwise.
+/// Turns a Helm template into YAML of the same length, so that all offsets stay valid.
+///
+/// An action that has its lines to itself, such as `{{- if .Values.auth }}`, becomes spaces. Any
+/// other, as in `image: {{ .Values.image }}`, becomes a row of `x`, which YAML reads as a string.
 fn mask_template_actions(text: &str) -> String {
     let mut masked = String::with_capacity(text.len());
     let mut rest = text;

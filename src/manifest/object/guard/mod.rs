@@ -29,13 +29,14 @@ const MAX_CHAIN_LENGTH: usize = 32;
 /// A resource that reading uses up. Each has its own limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cost {
-    /// References to something that was read before. First visits are free: the input bounds them.
+    /// The number of references to something that was read before. First visits are free, because
+    /// there cannot be more of them than the input has files and variables.
     Repeats,
-    /// Bytes that variables, scripts and Redis's `include` produce.
+    /// Bytes that the expansion of variables, scripts and Redis's `include` produces.
     Text,
-    /// YAML values.
+    /// The number of YAML values.
     Values,
-    /// Bytes of expanded YAML or of an unpacked chart.
+    /// Bytes of whole documents: YAML with its aliases expanded, or an unpacked chart.
     Content,
 }
 
@@ -113,7 +114,8 @@ impl Guard {
         }
 
         let is_repeat = !self.is_first_visit(target);
-        self.spend(Cost::Repeats, usize::from(is_repeat))?;
+        let repeat_count = usize::from(is_repeat);
+        self.spend(Cost::Repeats, repeat_count)?;
         self.descend(target_hash)
     }
 
@@ -123,9 +125,11 @@ impl Guard {
         self.descend(None)
     }
 
+    /// Returns a guard whose chain is one level longer. Fails if the chain would be too long, or
+    /// another limit was exceeded before.
     fn descend(&self, target_hash: Option<u64>) -> Result<Self, GuardError> {
         if self.chain.len() == MAX_CHAIN_LENGTH {
-            self.budget.exceeded.get_or_init(|| GuardError::TooDeep);
+            self.record_exceeded_limit(GuardError::TooDeep);
         }
         self.check()?;
 
@@ -134,8 +138,8 @@ impl Guard {
         Ok(Self { chain, budget: Arc::clone(&self.budget) })
     }
 
-    /// Records a visit and returns whether it is the first, for a reader that needs each target
-    /// only once.
+    /// Records that the target was visited, and returns whether this is the first time. A reader
+    /// that needs each target only once can skip the later visits.
     pub(crate) fn is_first_visit(&self, target: impl Hash) -> bool {
         let mut visited = self.budget.visited.lock().unwrap_or_else(PoisonError::into_inner);
         visited.insert(self.budget.hasher.hash_one(target))
@@ -145,19 +149,25 @@ impl Guard {
     pub(in crate::manifest) fn spend(&self, cost: Cost, amount: usize) -> Result<(), GuardError> {
         let spent_before = self.budget.spent[cost as usize].fetch_add(amount, Ordering::Relaxed);
         if spent_before.saturating_add(amount) > cost.limit() {
-            self.budget.exceeded.get_or_init(|| GuardError::TooLarge(cost));
+            self.record_exceeded_limit(GuardError::TooLarge(cost));
         }
         self.check()
     }
 
-    /// Takes the memory of these strings from the budget. Each is stored together with its
-    /// location, so empty ones count too.
+    /// Takes the memory of these strings from the budget. A reader stores each string together with
+    /// its location, so even an empty string has a cost.
     pub(in crate::manifest) fn spend_texts<'t>(
         &self,
         texts: impl Iterator<Item = &'t str>,
     ) -> Result<(), GuardError> {
         let overhead = size_of::<(String, Place)>();
         self.spend(Cost::Text, texts.map(|text| text.len() + overhead).sum())
+    }
+
+    /// Makes [`Self::check`] fail from now on, for all guards that share this budget. If another
+    /// limit was exceeded before, its error stays.
+    fn record_exceeded_limit(&self, error: GuardError) {
+        self.budget.exceeded.get_or_init(|| error);
     }
 
     /// Fails if a limit was exceeded.
@@ -180,25 +190,28 @@ pub(crate) fn canonical_path(path: &Path) -> PathBuf {
     BaseFolder::CURRENT.canonicalize(path)
 }
 
-/// Calls `read` once for `start` and for each path that `read` returns, depth first.
+/// Calls `read` once for `start` and for each path that `read` returns, depth first. Cycles are
+/// skipped.
 ///
-/// Cycles are skipped. Every route to a path counts against the budget, because kustomize and Helm
-/// take them all.
+/// If two overlays share a base, the base is read once but counts twice against the budget, and so
+/// does everything below it. That is because kustomize and Helm will process it once for each
+/// route.
 pub(crate) fn traverse(
     start: &Path,
-    root: &BaseFolder,
+    base_folder: &BaseFolder,
     mut read: impl FnMut(&Path) -> Result<Vec<PathBuf>, ManifestError>,
 ) -> Result<(), ManifestError> {
     let mut pending = vec![(start.to_owned(), Guard::default())];
     let mut targets_by_path: HashMap<PathBuf, Vec<PathBuf>> = HashMap::new();
 
     while let Some((path, parent_guard)) = pending.pop() {
-        let guard = match parent_guard.follow(root.canonicalize(&path)) {
+        let guard = match parent_guard.follow(base_folder.canonicalize(&path)) {
             Ok(guard) => guard,
             Err(GuardError::Cycle) => continue,
             Err(error) => return Err(error.at(Place::of_file(&path))),
         };
 
+        // The targets are taken out of the cache here, and put back below.
         let targets = match targets_by_path.remove(&path) {
             Some(targets) => targets,
             None => read(&path)?,

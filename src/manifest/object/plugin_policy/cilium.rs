@@ -1,9 +1,10 @@
 //! Evaluates `CiliumNetworkPolicy` and `CiliumClusterwideNetworkPolicy`.
 //!
 //! An answer is a [`Match`]: no, maybe or yes. On these values, `min` means "and" and `max` means
-//! "or".
+//! "or". The peer is the pod at the other end of a connection.
 //!
-//! In all functions, `namespace` is the policy's own, and `None` for a cluster-wide policy.
+//! In all functions, `policy_namespace` is `None` for a cluster-wide policy. The JSON helpers
+//! `list`, `map` and `text` take a pointer, and the empty pointer means the value itself.
 
 use super::{
     labels::{LabelValue, Match, NAMESPACE_NAME, PolicyPod, selector_matches},
@@ -33,7 +34,11 @@ pub(super) fn applies(spec: &Value, pod: &PolicyPod<'_>, direction: Direction) -
 }
 
 /// Returns what the policy does with the traffic.
-pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> PolicyEffect {
+pub(super) fn effect(
+    spec: &Value,
+    policy_namespace: Option<&str>,
+    traffic: &Traffic<'_>,
+) -> PolicyEffect {
     let field = traffic.direction.field();
     let allow_rules = list(&spec[field], "");
     if allow_rules.iter().any(narrows_other_policies) {
@@ -41,9 +46,10 @@ pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_
     }
 
     PolicyEffect {
+        // A policy drops all other traffic, unless `enableDefaultDeny` turns that off.
         isolates: Match::from(spec["enableDefaultDeny"][field] != false),
-        allows: any_rule_covers(allow_rules, namespace, traffic),
-        denies: any_rule_covers(deny_rules(spec, traffic.direction), namespace, traffic),
+        allows: any_rule_covers(allow_rules, policy_namespace, traffic),
+        denies: any_rule_covers(deny_rules(spec, traffic.direction), policy_namespace, traffic),
     }
 }
 
@@ -69,25 +75,32 @@ fn pod_label<'a>(pod: &PolicyPod<'a>, key: &str) -> LabelValue<'a> {
     }
 }
 
-fn any_rule_covers(rules: &[Value], namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
-    Match::any(rules.iter().map(|rule| rule_covers(rule, namespace, traffic)))
+fn any_rule_covers(
+    rules: &[Value],
+    policy_namespace: Option<&str>,
+    traffic: &Traffic<'_>,
+) -> Match {
+    Match::any(rules.iter().map(|rule| rule_covers(rule, policy_namespace, traffic)))
 }
 
 /// Whether all fields of a rule cover the traffic. A rule without fields covers nothing.
-fn rule_covers(rule: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
+fn rule_covers(rule: &Value, policy_namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
     map(rule, "")
         .iter()
-        .map(|(field, value)| field_covers(field, list(value, ""), namespace, traffic))
+        .map(|(field, value)| field_covers(field, list(value, ""), policy_namespace, traffic))
         .min()
         .unwrap_or(Match::No)
 }
 
+/// Whether one field of a rule, such as `toPorts` or `fromEndpoints`, covers the traffic. `entries`
+/// is the field's list.
 fn field_covers(
     field: &str,
     entries: &[Value],
-    namespace: Option<&str>,
+    policy_namespace: Option<&str>,
     traffic: &Traffic<'_>,
 ) -> Match {
+    // An empty list, or a field that is not a list, is not evaluated.
     if entries.is_empty() {
         return Match::Maybe;
     }
@@ -95,25 +108,27 @@ fn field_covers(
     match (field, traffic.peer) {
         ("toPorts", _) => Match::any(entries.iter().map(|entry| port_rule_covers(entry, traffic))),
         ("icmps", _) => Match::No,
-        (_, Some(peer)) => field_covers_pod(field, entries, namespace, peer),
-        (_, None) => field_covers_name_server(field, entries, namespace),
+        (_, Some(peer)) => field_covers_pod(field, entries, policy_namespace, peer),
+        // Traffic without a peer is a query to the cluster's DNS server.
+        (_, None) => field_covers_name_server(field, entries, policy_namespace),
     }
 }
 
 fn field_covers_pod(
     field: &str,
     entries: &[Value],
-    namespace: Option<&str>,
+    policy_namespace: Option<&str>,
     peer: &PolicyPod<'_>,
 ) -> Match {
+    // Such a pod uses the address of its node, so the rules for pods may not apply to it.
     if peer.spec["hostNetwork"] == true {
         return Match::Maybe;
     }
 
     match field {
-        "fromEndpoints" | "toEndpoints" => {
-            Match::any(entries.iter().map(|selector| selects_peer(selector, namespace, peer)))
-        }
+        "fromEndpoints" | "toEndpoints" => Match::any(
+            entries.iter().map(|selector| selects_peer(selector, policy_namespace, peer)),
+        ),
         "fromEntities" | "toEntities" => {
             Match::any(entries.iter().map(|entity| entity_includes_pods(text(entity, ""))))
         }
@@ -125,11 +140,20 @@ fn field_covers_pod(
 
 /// Whether a field of a rule covers traffic to the cluster's DNS server. That server's labels
 /// depend on the cluster, so the answer is never [`Match::Yes`].
-fn field_covers_name_server(field: &str, entries: &[Value], namespace: Option<&str>) -> Match {
+fn field_covers_name_server(
+    field: &str,
+    entries: &[Value],
+    policy_namespace: Option<&str>,
+) -> Match {
     let is_ruled_out = match field {
+        // A rule for host names does not allow the DNS queries that resolve them.
         "toFQDNs" => true,
+        // A selector stays in the policy's own namespace unless it mentions others. So one in the
+        // namespace `shop` cannot reach the DNS server in `kube-system`.
         "toEndpoints" => {
-            !may_hold_name_server(namespace) && !entries.iter().any(mentions_namespaces)
+            let may_reach_name_server =
+                may_hold_name_server(policy_namespace) || entries.iter().any(mentions_namespaces);
+            !may_reach_name_server
         }
         _ => false,
     };
@@ -138,9 +162,9 @@ fn field_covers_name_server(field: &str, entries: &[Value], namespace: Option<&s
 
 /// Whether an endpoint selector matches the peer. A selector that does not mention namespaces is
 /// limited to the policy's own namespace.
-fn selects_peer(selector: &Value, namespace: Option<&str>, peer: &PolicyPod<'_>) -> Match {
+fn selects_peer(selector: &Value, policy_namespace: Option<&str>, peer: &PolicyPod<'_>) -> Match {
     let is_in_scope = mentions_namespaces(selector)
-        || namespace.is_none_or(|namespace| namespace == peer.namespace);
+        || policy_namespace.is_none_or(|namespace| namespace == peer.namespace);
     Match::from(is_in_scope).min(selector_matches(selector, |key| pod_label(peer, key)))
 }
 
@@ -162,7 +186,8 @@ fn port_rule_covers(entry: &Value, traffic: &Traffic<'_>) -> Match {
     let ports = list(entry, "/ports").iter();
     let has_port = ports.map(|port| port_matches(port, traffic)).max().unwrap_or(Match::Maybe);
 
-    // Any other field, such as `rules`, sends the connection through a proxy.
+    // Any field besides `ports`, such as `rules`, sends the connection through a proxy. The proxy
+    // may refuse it, so the answer is at most "maybe".
     let has_other_fields = map(entry, "").len() > 1;
     if has_other_fields { has_port.min(Match::Maybe) } else { has_port }
 }

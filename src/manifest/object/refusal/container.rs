@@ -1,12 +1,22 @@
 //! Validates one container: its name, image, ports, environment, resources, probes and mounts.
 //!
 //! Each failed check adds a refusal to `report`: the message with which the API server would reject
-//! the object. Names that are or end in `at` hold JSON pointers into the object.
+//! the object. Variables that are named `at`, or end in `_at`, hold JSON pointers into the object.
+//!
+//! `report` has two kinds of methods that add refusals:
+//!
+//! - `required`, `invalid`, `forbidden` and `duplicate` always add one, of the kind that the API
+//!   server calls by that name.
+//! - `needed`, `name`, `port`, `port_name`, `one_of` and `not_negative` check a field, and add one
+//!   only if it is wrong. `needed` also returns the field's text, unless that is missing or empty.
 
 use super::words::{self, RefusalCollector};
 use crate::manifest::{Container, Quantity, object::pointer};
 use serde_json::Value;
 use std::collections::BTreeSet;
+
+/// The detail for a refusal whose message is only `Required value`.
+const NO_DETAIL: &str = "";
 
 /// Checks all fields of a container. `volumes` has the names that the container may mount.
 pub(super) fn check(
@@ -30,9 +40,10 @@ pub(super) fn check(
 
 fn check_image(report: &mut RefusalCollector<'_>, container_at: &str) {
     let image_at = format!("{container_at}/image");
-    let image = report.needed(&image_at, "");
+    let image = report.needed(&image_at, NO_DETAIL);
     let has_outer_space = image.is_some_and(|image| image.trim() != image);
-    // The server accepts a template with such an image, but none of its pods.
+    // The API server accepts `image: "redis "` in the template of a Deployment. It refuses only the
+    // pods that are created from it.
     if has_outer_space && report.object.kind() == "Pod" {
         report.invalid(&image_at, "must not have leading or trailing whitespace");
     }
@@ -52,8 +63,9 @@ fn check_ports(report: &mut RefusalCollector<'_>, container: &Container<'_>) {
     let mut names = BTreeSet::new();
     for (at, port) in container.items("ports") {
         let number_at = format!("{at}/containerPort");
+        // For the API server, a port number of 0 is the same as none.
         if port.get("containerPort").and_then(Value::as_i64).unwrap_or(0) == 0 {
-            report.required(&number_at, "");
+            report.required(&number_at, NO_DETAIL);
         }
         report.port(&number_at);
         if port.get("hostPort").is_some_and(|host_port| *host_port != 0) {
@@ -73,7 +85,7 @@ fn check_ports(report: &mut RefusalCollector<'_>, container: &Container<'_>) {
 fn check_environment(report: &mut RefusalCollector<'_>, container: &Container<'_>) {
     for (at, variable) in container.items("env") {
         let name_at = format!("{at}/name");
-        let name = report.needed(&name_at, "");
+        let name = report.needed(&name_at, NO_DETAIL);
         if name.is_some_and(|name| name.contains('=') || name.chars().any(char::is_control)) {
             report.invalid(
                 &name_at,
@@ -107,7 +119,7 @@ fn check_value_from(report: &mut RefusalCollector<'_>, at: &str, variable: &Valu
 
     for source in ["configMapKeyRef", "secretKeyRef"] {
         if sources.get(source).is_some_and(Value::is_object) {
-            report.needed(&format!("{at}/{source}/key"), "");
+            report.needed(&format!("{at}/{source}/key"), NO_DETAIL);
         }
     }
 }
@@ -124,6 +136,8 @@ fn check_resources(report: &mut RefusalCollector<'_>, container_at: &str) {
         if let (Some(request), Some(limit)) = (request, limit)
             && request > limit
         {
+            // The refusal points at the one request, but the server's message names the whole
+            // `requests` map.
             let field = pointer::dotted(&report.object.json, &requests_at);
             let message = format!(
                 "Invalid value: \"{request}\": must be less than or equal to {name} limit of \
@@ -149,6 +163,7 @@ fn check_probes(report: &mut RefusalCollector<'_>, container: &Container<'_>) {
         if !report.at(&at).is_some_and(Value::is_object) {
             continue;
         }
+        // `init` is false for a sidecar, which is an init container with `restartPolicy: Always`.
         if container.init {
             let detail = "may not be set for init containers without restartPolicy=Always";
             report.forbidden(&at, detail);
@@ -179,10 +194,11 @@ fn check_probe_handler(report: &mut RefusalCollector<'_>, at: &str) {
         if handler == "exec" {
             let command_at = format!("{at}/exec/command");
             if report.has_no_items(&command_at) {
-                report.required(&command_at, "");
+                report.required(&command_at, NO_DETAIL);
             }
         } else {
             let port_at = format!("{at}/{handler}/port");
+            // The API server reads a missing port as 0.
             if report.at(&port_at).is_none() {
                 report.refuse(&port_at, "Invalid value: 0: must be between 1 and 65535, inclusive");
             }
@@ -216,14 +232,14 @@ fn check_mounts(
     let mut paths = BTreeSet::new();
     for (at, _) in container.items("volumeMounts") {
         let name_at = format!("{at}/name");
-        if let Some(volume) = report.needed(&name_at, "")
+        if let Some(volume) = report.needed(&name_at, NO_DETAIL)
             && !volumes.contains(volume)
         {
             report.refuse(&name_at, format!("Not found: \"{volume}\""));
         }
 
         let path_at = format!("{at}/mountPath");
-        if let Some(path) = report.needed(&path_at, "")
+        if let Some(path) = report.needed(&path_at, NO_DETAIL)
             && !paths.insert(path)
         {
             report.invalid(&path_at, "must be unique");

@@ -1,10 +1,10 @@
 //! Collects the refusals of one object, which are the reasons why the API server would reject it,
 //! and words them as that server does. Also has the syntax rules for names, keys and labels.
 //!
-//! The differential test compares these rules with recorded answers of a real API server. It
-//! searches the source for calls of the refusing methods, and `#[track_caller]` shows it which of
-//! those calls ran. So a caller must name its variable `report` and keep the method's name on the
-//! same line.
+//! A test compares these rules with recorded answers of a real API server, and checks that each
+//! rule is exercised. It finds the rules by searching the source for calls such as
+//! `report.invalid(`, and `#[track_caller]` tells it which of them ran. So a caller must name its
+//! [`RefusalCollector`] `report`, and keep the method's name on the same line.
 
 use super::Refusal;
 use crate::manifest::Object;
@@ -32,8 +32,8 @@ pub(super) const DNS_1035_LABEL_MESSAGE: &str = "\
     alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', \
     regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')";
 
-/// An object that is being validated, with the refusals so far. In all methods, `at` is the JSON
-/// pointer to a field of that object.
+/// An object that is being validated, with the refusals so far. In all methods, the parameter `at`
+/// is the JSON pointer to a field of that object, such as `/spec/replicas`.
 pub(super) struct RefusalCollector<'o> {
     pub(super) object: &'o Object,
     pub(super) refusals: Vec<Refusal>,
@@ -126,6 +126,8 @@ impl<'o> RefusalCollector<'o> {
     #[track_caller]
     pub(super) fn one_of(&mut self, at: &str, supported: &[&str]) {
         let Some(value) = self.text(at) else { return };
+        // The API server replaces an empty string, such as `dnsPolicy: ""`, with the default. In a
+        // NetworkPolicy it does not: there, an empty `protocol` is refused.
         let gets_default = value.is_empty() && self.object.kind() != "NetworkPolicy";
         if gets_default || supported.contains(&value) {
             return;
@@ -144,8 +146,8 @@ impl<'o> RefusalCollector<'o> {
         }
     }
 
-    /// Checks a port's number or name. A number in quotes counts as a name, and is refused because
-    /// it has no letter.
+    /// Checks a field that holds a port's number or its name. As in the API server, `"6379"` in
+    /// quotes counts as a name, and is refused because it has no letter.
     #[track_caller]
     pub(super) fn port(&mut self, at: &str) {
         if self.integer(at).is_some_and(|number| !(1..=65535).contains(&number)) {

@@ -1,8 +1,9 @@
 //! Composes JSON values with places from YAML (or JSON) text; it decides nothing about Kubernetes.
 //!
-//! A place or mark is a position in the file. The parser's events are first built into a tree in
-//! which aliases share their value. The tree is then expanded into JSON, with the file, line and
-//! column of each field. `docs/decisions/0001-yaml.md` explains why this uses events and not serde.
+//! A *mark* is a line and a column, and a *place* is a mark with its file. The parser's events are
+//! first built into a tree in which aliases share their value. The tree is then expanded into JSON,
+//! with the place of each field. `docs/decisions/0001-yaml.md` explains why this uses events and
+//! not serde.
 
 pub(super) mod quotes;
 
@@ -55,7 +56,8 @@ pub fn embedded(text: &str) -> Option<Value> {
     documents(text, &Arc::default()).into_iter().next().map(|document| document.json)
 }
 
-/// Reads any YAML or JSON file with exactly one document, or returns `None`. `yes` is a string.
+/// Reads any YAML or JSON file with exactly one document, or returns `None`. It uses the Compose
+/// dialect, so that `yes` is a string and not a boolean.
 pub(crate) fn only_document(text: &str, file: &Arc<PathBuf>) -> Option<Object> {
     let (mut documents, _) = read_as(Dialect::Compose, text, file).ok()?;
     if documents.len() == 1 { documents.pop() } else { None }
@@ -74,8 +76,12 @@ pub(in crate::manifest) fn read(text: &str, file: &Arc<PathBuf>) -> Result<Parse
     read_as(Dialect::Kubernetes, text, file)
 }
 
-/// Reads all documents of a file in a dialect. A no-break space is an error if an ordinary space in
-/// its position would give other documents.
+/// Reads all documents of a file in a dialect.
+///
+/// A no-break space looks like a space, but YAML takes it for a letter. After the colon in
+/// `port: 6379`, it silently turns the map into a string. So a text that has one is read a second
+/// time with ordinary spaces, and is refused if that gives other documents. A no-break space inside
+/// a value is harmless.
 pub(in crate::manifest) fn read_as(
     dialect: Dialect,
     text: &str,
@@ -109,13 +115,16 @@ fn json_with_plain_spaces(documents: &[Object]) -> Vec<String> {
 /// Returns the position of the no-break space that most likely changes the meaning. It prefers
 /// lines that are not comments, and among those the ones where YAML's syntax expects a space.
 fn locate_no_break_space(text: &str) -> YamlMark {
-    // `false` sorts first, so the key prefers lines that are not comments and that break the
-    // syntax.
+    // The smallest key wins, and `false` is smaller than `true`.
     let (line, number) = text
         .lines()
         .zip(1_u64..)
         .filter(|(line, _)| line.contains(NO_BREAK_SPACE))
-        .min_by_key(|(line, _)| (line.trim().starts_with('#'), !has_no_break_in_syntax(line)))
+        .min_by_key(|(line, _)| {
+            let is_comment = line.trim().starts_with('#');
+            let seems_harmless = !has_no_break_in_syntax(line);
+            (is_comment, seems_harmless)
+        })
         .unwrap_or_default();
 
     let letters_before = line.chars().take_while(|letter| *letter != NO_BREAK_SPACE).count();
@@ -124,6 +133,7 @@ fn locate_no_break_space(text: &str) -> YamlMark {
 
 /// Whether a no-break space is at either end of the line, or follows a colon or a dash.
 fn has_no_break_in_syntax(line: &str) -> bool {
+    // `trim` also removes no-break spaces, while `trim_matches(' ')` leaves them.
     let is_at_either_end = line.trim_matches(' ') != line.trim();
     is_at_either_end || line.contains(":\u{a0}") || line.contains("-\u{a0}")
 }
@@ -138,14 +148,19 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<ParsedYa
     let text: Cow<'_, str> =
         if is_json_with_tabs { text.replace('\t', " ").into() } else { text.into() };
 
-    compose_documents(dialect, &text, &BTreeMap::new(), file).or_else(|error| {
+    // kubectl accepts a quoted value whose later lines are indented too little, and our parser does
+    // not. After an error, such values are replaced with spaces and the text is parsed again.
+    let no_blanked_values = BTreeMap::new();
+    compose_documents(dialect, &text, &no_blanked_values, file).or_else(|error| {
         let blanked = BlankedText::new(&text).ok_or(error)?;
         compose_documents(dialect, &blanked.text, &blanked.values, file)
     })
 }
 
-/// `blanked_values` has the quoted values that [`BlankedText`] took out of the text, by their
-/// offset.
+/// Parses the text, and converts each non-empty document to JSON.
+///
+/// `blanked_values` has the quoted values that [`BlankedText`] replaced with spaces, by the offset
+/// of their opening quote. They are put back here.
 fn compose_documents(
     dialect: Dialect,
     text: &str,
@@ -155,20 +170,20 @@ fn compose_documents(
     let mut options = granit_parser::Options::default();
     options.set_emit_comments(false);
 
-    let mut composer = Composer::new(dialect, text, file);
+    let mut builder = Composer::new(dialect, text, file);
     let expansion_guard = Guard::default();
     let mut documents = Vec::new();
     let mut document_start = YamlMark::default();
 
     for next in Parser::new_from_str_with_options(text, options) {
-        let (event, span) = next.map_err(|error| composer.explain_parser_error(&error))?;
+        let (event, span) = next.map_err(|error| builder.explain_parser_error(&error))?;
         match event {
             Event::DocumentStart(..) => {
                 document_start = YamlMark::from_marker(&span.start);
-                composer.anchors.clear();
+                builder.anchors.clear();
             }
             Event::DocumentEnd => {
-                let Some(root) = composer.root.take() else { continue };
+                let Some(root) = builder.root.take() else { continue };
                 let document = expand_document(&root, document_start, &expansion_guard, file)?;
                 if !document.json.is_null() {
                     documents.push(document);
@@ -181,12 +196,12 @@ fn compose_documents(
                 {
                     value = Cow::Owned(original.clone());
                 }
-                composer.add_scalar(value, style, anchor, tag.as_deref(), &span)?;
+                builder.add_scalar(value, style, anchor, tag.as_deref(), &span)?;
             }
-            event => composer.handle_structure(&event, YamlMark::from_marker(&span.start))?,
+            event => builder.handle_structure(&event, YamlMark::from_marker(&span.start))?,
         }
     }
-    Ok((documents, composer.warnings))
+    Ok((documents, builder.warnings))
 }
 
 /// Expands the tree of a document into JSON, with the place of each field.
@@ -236,6 +251,7 @@ struct Composer<'t> {
     anchors: HashMap<usize, Rc<YamlNode<'t>>>,
     /// The warnings about odd input, such as duplicate keys.
     warnings: Vec<(Place, String)>,
+    /// Limits the number of values in the tree. The expansion to JSON has a guard of its own.
     guard: Guard,
     /// The tree of the current document, once it is complete.
     root: Option<Rc<YamlNode<'t>>>,
@@ -269,13 +285,15 @@ impl<'t> Composer<'t> {
             | ErrorKind::TabAtBlockScalarStart
             | ErrorKind::TabInIndentation
             | ErrorKind::TabInPlainScalar => {
-                // The parser names the line on which the value before the tab begins.
+                // The parser points at the start of the previous value, which may be several lines
+                // above the tab.
                 let tab = find_indenting_tab(self.text, mark.line).unwrap_or(mark);
                 let message =
                     "this line is indented by a tab, which YAML does not allow: use spaces";
                 self.error_at(tab, message)
             }
-            // The anchor's name is left out: it may be a password that begins with `*`.
+            // In `password: *secret`, YAML takes the password for the name of an anchor. The
+            // message must not print it, so it leaves the name out.
             ErrorKind::UnknownAnchor => self.error_at(mark, UNKNOWN_ANCHOR),
             _ => self.error_at(mark, error.info()),
         }
@@ -336,6 +354,8 @@ impl<'t> Composer<'t> {
     }
 
     fn add_alias(&mut self, anchor: usize, mark: YamlMark) -> Result<(), YamlError> {
+        // A value is registered only when it is complete. So an anchor that the parser knows and we
+        // do not belongs to a value that is still open, as in `&a [*a]`.
         let Some(node) = self.anchors.get(&anchor).cloned() else {
             return Err(self.error_at(mark, "an alias stands inside the value that it refers to"));
         };
@@ -350,10 +370,11 @@ impl<'t> Composer<'t> {
         Ok(())
     }
 
-    /// Returns the position of a block scalar's `|` or `>`.
+    /// Returns the position of the `|` or `>` that introduces a multi-line string, as in
+    /// `script: |`.
     ///
-    /// The parser's event points at the content. The header ends the nearest line above it that is
-    /// not blank.
+    /// The parser's event points at the first line of the string instead. The `|` or `>` is at the
+    /// end of the nearest line above it that is not blank.
     fn block_header(&self, span: &Span) -> YamlMark {
         let content_mark = YamlMark::from_marker(&span.start);
         let before =
@@ -513,7 +534,7 @@ impl<'t> Composer<'t> {
 
     /// Adds a warning for each repeated key other than `<<`, and returns whether there was one.
     fn warn_about_duplicates(&mut self, entries: &[YamlEntry<'t>]) -> bool {
-        // Most maps are small and have no duplicates, and this check allocates nothing.
+        // This is only a shortcut for the usual small map, which needs no table of its keys.
         if entries.len() <= MAX_KEYS_FOR_LINEAR_SEARCH && has_distinct_keys(entries) {
             return false;
         }

@@ -58,8 +58,8 @@ impl ManifestSet {
         }
     }
 
-    /// Returns the claims that no workload mounts, by their positions in the set. One of them was
-    /// most likely meant to hold the data.
+    /// Returns the PersistentVolumeClaims that no workload mounts, by their positions in the set.
+    /// If the data of Redis is on no claim, one of these was most likely meant for it.
     #[must_use]
     pub fn idle_claims(&self) -> BTreeMap<usize, &Object> {
         let mut idle: HashMap<(&str, &str), usize> = HashMap::new();
@@ -151,8 +151,8 @@ struct RedisDependencies<'s> {
 }
 
 impl<'s> RedisDependencies<'s> {
-    fn new(set: &'s ObjectIndex<'s>) -> Self {
-        Self { index: set, positions: BTreeSet::new(), missing: BTreeSet::new() }
+    fn new(index: &'s ObjectIndex<'s>) -> Self {
+        Self { index, positions: BTreeSet::new(), missing: BTreeSet::new() }
     }
 
     /// Finds the objects that Redis needs, or all objects if nothing runs Redis.
@@ -182,8 +182,9 @@ impl<'s> RedisDependencies<'s> {
             needed.add_workload(&proxy.id.workload);
         }
 
-        // Docker Compose starts a service by its name. Of the other services, only one that has
-        // Redis's own tools may set Redis up.
+        // In Kubernetes, all clients and exporters are needed. Docker Compose can start Redis alone
+        // by its name, so there they are left out. The exception is one with a Redis image, which
+        // has `redis-cli` and may set Redis up.
         let exporters = roles.exporters.iter().map(|exporter| &exporter.id);
         let clients = roles.clients.iter().map(|client| &client.id);
         for id in exporters.chain(clients) {
@@ -206,8 +207,12 @@ impl<'s> RedisDependencies<'s> {
         needed
     }
 
-    /// Adds an object by its name, and returns it. `None` if it was added before, or if the set
-    /// does not have it.
+    /// Adds an object by its name, and returns it if it is new, so that the caller follows its
+    /// references only once. If the set has no such object, returns `None` and records a Secret,
+    /// ConfigMap or claim as missing.
+    ///
+    /// The namespace of a cluster-scoped object is empty. An empty name, which comes from a field
+    /// that is not set, is ignored.
     fn add(&mut self, kind: &str, namespace: &str, name: &str) -> Option<&'s Object> {
         if name.is_empty() {
             return None;
@@ -235,6 +240,8 @@ impl<'s> RedisDependencies<'s> {
         let namespace = key.namespace.as_str();
 
         self.add("Namespace", "", namespace);
+        // An operator may create this workload from a custom resource. That resource is needed
+        // then, with the Secrets and other objects that it names.
         if let Some(resource_key) = object.owning_custom_resource()
             && let Some(resource) = self.add(&resource_key.kind, namespace, &resource_key.name)
         {
@@ -301,8 +308,8 @@ impl<'s> RedisDependencies<'s> {
         self.add("StorageClass", "", class);
         self.add("PersistentVolume", "", text(claim_spec, "/volumeName"));
 
-        let set = self.index;
-        for volume in set.of_kind("PersistentVolume", "") {
+        let index = self.index;
+        for volume in index.of_kind("PersistentVolume", "") {
             if text(&volume.json, "/spec/storageClassName") == class {
                 self.add("PersistentVolume", "", volume.name());
             }
@@ -312,11 +319,11 @@ impl<'s> RedisDependencies<'s> {
     /// Adds the objects that the needed workloads do not name: those that select their pods, apply
     /// to them, or create something for them.
     fn add_related_objects(&mut self) {
-        let set = self.index;
-        let pods = NeededPods::new(set, &self.positions);
-        let idle_claims = set.manifests.idle_claims();
+        let index = self.index;
+        let pods = NeededPods::new(index, &self.positions);
+        let idle_claims = index.manifests.idle_claims();
 
-        for (position, object) in set.manifests.objects.iter().enumerate() {
+        for (position, object) in index.manifests.objects.iter().enumerate() {
             let is_in_pod_namespace = pods.namespaces.contains(object.namespace());
             let is_needed = match object.kind() {
                 "Service" => {
@@ -346,9 +353,9 @@ impl<'s> RedisDependencies<'s> {
 
     /// Adds the Role or ClusterRole of each needed binding.
     fn add_bound_roles(&mut self) {
-        let set = self.index;
+        let index = self.index;
         for position in self.positions.clone() {
-            let object = &set.manifests.objects[position];
+            let object = &index.manifests.objects[position];
             if object.kind().ends_with("RoleBinding") {
                 let kind = text(&object.json, "/roleRef/kind");
                 let namespace = if kind == "ClusterRole" { "" } else { object.namespace() };
@@ -383,7 +390,8 @@ impl<'s> RedisDependencies<'s> {
         kind: &'a str,
         namespace: &'a str,
     ) -> impl Iterator<Item = &'a str> {
-        // Keys are sorted by kind, namespace and name.
+        // The set is sorted by kind, namespace and name. So the wanted keys follow each other,
+        // starting at the empty name.
         let lowest_key = ObjectKey {
             kind: kind.to_owned(),
             namespace: namespace.to_owned(),
@@ -401,18 +409,19 @@ struct NeededPods<'s> {
     index: &'s ObjectIndex<'s>,
     workloads: HashSet<ObjectKey>,
     namespaces: HashSet<&'s str>,
-    /// The namespace and name of each ServiceAccount. Each is also listed with an empty namespace.
+    /// The namespace and name of each ServiceAccount of the pods. Each is also listed with an empty
+    /// namespace, to match a subject of a role binding that states none.
     accounts: HashSet<(&'s str, &'s str)>,
 }
 
 impl<'s> NeededPods<'s> {
-    fn new(set: &'s ObjectIndex<'s>, needed_positions: &BTreeSet<usize>) -> Self {
+    fn new(index: &'s ObjectIndex<'s>, needed_positions: &BTreeSet<usize>) -> Self {
         let mut workloads = HashSet::new();
         let mut namespaces = HashSet::new();
         let mut accounts = HashSet::new();
 
         for &position in needed_positions {
-            let object = &set.manifests.objects[position];
+            let object = &index.manifests.objects[position];
             let Some(workload) = Workload::of(object) else { continue };
             let account = object
                 .str_at(&format!("{}/serviceAccountName", workload.pod_spec()))
@@ -424,7 +433,7 @@ impl<'s> NeededPods<'s> {
             accounts.insert((object.namespace(), account));
             accounts.insert(("", account));
         }
-        Self { index: set, workloads, namespaces, accounts }
+        Self { index, workloads, namespaces, accounts }
     }
 
     /// Returns the needed workloads that a Service, budget or policy may select.

@@ -31,8 +31,8 @@ pub(crate) struct Script {
     pub(crate) start: Vec<ScriptCommand>,
     pub(crate) post_start: Vec<ScriptCommand>,
     pub(crate) pre_stop: Vec<ScriptCommand>,
-    /// The commands of mounted scripts that the start may run in a way that the script reader
-    /// cannot follow.
+    /// The commands of mounted scripts that may run at the start, although the script reader saw no
+    /// call to them. For example, an entry point inside the image may run them.
     pub(crate) possible_at_start: Vec<ScriptCommand>,
     /// The commands of the start that launch Redis or Sentinel.
     launches: Vec<ServerLaunch>,
@@ -44,6 +44,7 @@ impl Script {
     /// Reads the init containers of a pod, and then `main_container`.
     pub(crate) fn read_up_to(index: &ObjectIndex<'_>, main_container: &Container<'_>) -> Vec<Self> {
         let links = ServiceLinks::new(index);
+        // The containers share these, because an init container may write a script for a later one.
         let mut written_files = WrittenFiles::new();
         containers_up_to(main_container)
             .iter()
@@ -77,8 +78,8 @@ impl Script {
         commands
     }
 
-    /// Returns [`Self::all_commands`] of the init containers and of `main_container`, and the
-    /// commands of each file that they mount, read as a shell script.
+    /// Returns every command that could run in `main_container` or in the init containers. Besides
+    /// their [`Self::all_commands`], it reads each mounted file as if it were a shell script.
     pub(crate) fn possible_commands(
         index: &ObjectIndex<'_>,
         main_container: &Container<'_>,
@@ -114,20 +115,24 @@ impl Script {
         let (mut reader, start_command) =
             program::prepare_reader(links, container, &environment, &files, written_files, &guard);
 
+        // The reader collects launches and missing scripts across all its calls, so each is looked
+        // at before later commands add to it. Only the start counts for the launches.
         let start = reader.list_commands(start_command.words);
         let launches = std::mem::take(&mut reader.launches);
         let post_start = reader.list_commands(handler_words(container, "lifecycle/postStart"));
+
+        // If a part of the start is hidden in the image, it may call any of the mounted scripts.
         let may_run_any_script =
             start_command.is_configured_by_image || !reader.missing_scripts.is_empty();
         let pre_stop = reader.list_commands(handler_words(container, "lifecycle/preStop"));
 
-        let mut possible = Vec::new();
+        let mut possible_at_start = Vec::new();
         let mut other_files = Vec::new();
         for file in &files {
             if !is_script(file) {
                 other_files.push(file.clone());
             } else if may_run_any_script || is_named_by(file, &start) {
-                possible.extend(commands_of_file(&mut reader, file));
+                possible_at_start.extend(commands_of_file(&mut reader, file));
             }
         }
 
@@ -137,7 +142,7 @@ impl Script {
             start,
             post_start,
             pre_stop,
-            possible_at_start: possible,
+            possible_at_start,
             launches,
             files: other_files,
         }
@@ -173,19 +178,23 @@ impl Script {
             .filter(|line| !line.trim_start().starts_with('#'))
     }
 
-    /// Returns the process that receives SIGTERM instead of Redis. `None` if the container does not
-    /// launch Redis.
+    /// Returns the process that receives the container's SIGTERM instead of Redis, such as a shell
+    /// that starts Redis without `exec`. Returns `None` if the container does not launch Redis at
+    /// all.
     pub(crate) fn parent_of_redis(&self) -> Option<ParentProcess> {
         let mut launches: Vec<&ServerLaunch> =
             self.launches.iter().filter(|launch| launch.program == StartedProgram::Redis).collect();
-        let is_in_background = launches.iter().all(|launch| launch.is_temporary);
-        if !is_in_background {
+        // A script may start a temporary Redis in the background to prepare files, and then the
+        // real one. Background launches count only if there is no other.
+        let are_all_in_background = launches.iter().all(|launch| launch.is_temporary);
+        if !are_all_in_background {
             launches.retain(|launch| !launch.is_temporary);
         }
         let parent = launches.first()?.parent;
 
-        // A shell runs no trap while it waits for a command in the foreground.
-        let may_forward_signal = is_in_background && self.start.iter().any(traps_sigterm);
+        // A `trap` may pass the signal on to Redis. That works only if Redis is in the background,
+        // because a shell runs no trap while it waits for a command in the foreground.
+        let may_forward_signal = are_all_in_background && self.start.iter().any(traps_sigterm);
         let launches_differ = launches.iter().any(|launch| launch.parent != parent);
         Some(if may_forward_signal || launches_differ { ParentProcess::Unknown } else { parent })
     }
@@ -210,6 +219,7 @@ fn handler_words(container: &Container<'_>, field: &str) -> Vec<ScriptWord> {
     words
 }
 
+/// Returns the commands that `sh FILE` would run.
 fn commands_of_file(reader: &mut ScriptReader<'_>, file: &MountedFile) -> Vec<ScriptCommand> {
     reader.list_commands(vec![
         ("sh".to_owned(), file.place.clone()),
@@ -222,8 +232,9 @@ fn is_script(file: &MountedFile) -> bool {
         || [".sh", ".bash", ".py"].iter().any(|extension| file.path.ends_with(extension))
 }
 
-/// Whether a command has the file's name, in any folder, as one of its words. Calls that the script
-/// reader has followed do not count.
+/// Whether a command has the file's name as one of its words, in any folder, as
+/// `python /app/init.py` does. Calls that the script reader has followed do not count, because
+/// their commands are listed already.
 fn is_named_by(file: &MountedFile, commands: &[ScriptCommand]) -> bool {
     let file_name = file.path.rsplit('/').next();
     commands

@@ -56,10 +56,11 @@ pub struct Config {
     /// The files that Redis is asked to read and that the manifests do not contain, each with the
     /// location that names it.
     pub missing: Vec<(String, Place)>,
-    /// Set if one of the files is on a volume from outside the manifests, so that a run cannot have
-    /// it.
+    /// Set if a config file is on a volume whose content is not in the manifests, such as a
+    /// hostPath. That volume is empty in a test run, so the file is missing there.
     pub(crate) outside: Option<Unknown>,
     unknown_lines: Vec<UnknownLine>,
+    /// The number of lines so far, known or unknown. It gives each new line its `order`.
     line_count: usize,
     longest_file: Option<LongestFile>,
     include_cycle: Option<(String, Place)>,
@@ -130,6 +131,7 @@ impl Config {
             // One argument may hold all numbers: `save "900 1 300 10"`.
             let numbers: Vec<&str> =
                 line.values.iter().flat_map(|value| value.split_whitespace()).collect();
+            // `save ""` removes the points of all earlier lines.
             if numbers.is_empty() {
                 points.clear();
             }
@@ -143,6 +145,7 @@ impl Config {
     #[must_use]
     pub fn unknown(&self, name: &str) -> Option<Unknown> {
         let setting = self.setting(name);
+        // `open` means that a part of the value is unresolved, as in `maxmemory $LIMIT`.
         if let Some(setting) = setting
             && setting.open
         {
@@ -153,6 +156,8 @@ impl Config {
             return Some(Unknown { why, place: setting.place.clone() });
         }
 
+        // An unknown line, such as the `include` of a missing file, may set anything. It matters if
+        // it comes after the setting's own line, or if the setting has no line.
         let overriding_line = self
             .unknown_lines
             .iter()
@@ -208,6 +213,7 @@ impl Config {
         let values = values.iter().map(|value| without_marks(value)).collect();
         let setting = Setting { values, place, open: is_unresolved, order: self.line_count };
 
+        // Redis accepts the old names with `slave` too. Each setting is stored under its new name.
         let name = match name.to_lowercase().as_str() {
             "slaveof" => "replicaof".to_owned(),
             other => other.replace("slave", "replica"),
@@ -240,6 +246,7 @@ impl Config {
                 continue;
             }
 
+            // A line such as `${EXTRA_CONFIG}` may be replaced by any settings.
             let name_is_placeholder = !is_argument && name.starts_with("${");
             if has_unresolved_part(&name) || name_is_placeholder {
                 let why = format!(
@@ -266,17 +273,24 @@ impl Config {
         guard: &Guard,
         open_file: OpenFile<'_>,
     ) {
+        // If the guard's budget is used up, an earlier file has recorded that already.
         if guard.check().is_err() {
             return;
         }
-        let Err(guard_error) = self.read_file(path, named_at, guard, open_file) else { return };
 
+        if let Err(guard_error) = self.read_file(path, named_at, guard, open_file) {
+            self.record_refused_file(path, named_at, guard_error);
+        }
+    }
+
+    /// Records that a file was not read, because it includes itself or exceeds a limit.
+    fn record_refused_file(&mut self, path: &str, named_at: &Place, guard_error: GuardError) {
         if guard_error == GuardError::Cycle {
             self.include_cycle = Some((without_marks(path), named_at.clone()));
         }
 
-        // A file that the guard refuses makes every setting unknown, including those of later
-        // lines.
+        // Such a file makes every setting unknown, including those of later lines. So its unknown
+        // line gets the highest possible `order`.
         let why = format!("its config file {} {guard_error}", without_marks(path));
         let reason = Unknown { why, place: named_at.clone() };
         self.unknown_lines.push(UnknownLine { order: usize::MAX, reason });
@@ -308,6 +322,7 @@ impl Config {
         guard.spend_texts(parts.iter().flat_map(|(text, _)| text.lines()))?;
         self.files.push(path.to_owned());
 
+        // A file has several parts if a script has put it together, as with `echo … >> redis.conf`.
         for (text, origin) in parts {
             if self.longest_file.as_ref().is_none_or(|longest| longest.length < text.len()) {
                 let start = Place { line: origin.line.max(1), ..origin.clone() };
@@ -319,7 +334,8 @@ impl Config {
         Ok(())
     }
 
-    /// Returns the last line `sentinel NAME …`. The quorum is a part of `sentinel monitor`.
+    /// Returns the last line `sentinel NAME …`. For `quorum`, which has no line of its own, returns
+    /// the line `sentinel monitor` that contains it.
     pub(crate) fn sentinel_option(&self, name: &str) -> Option<&Setting> {
         let name = if name == "quorum" { "monitor" } else { name };
         self.settings("sentinel")
@@ -357,9 +373,11 @@ fn parse_save_point(numbers: &[&str]) -> Option<(u64, u64)> {
 /// fill these in.
 fn mark_placeholders(name: &str, values: &mut [String]) {
     for value in values.iter_mut().filter(|value| value.contains("${")) {
-        // In a password, the same characters may be meant literally.
+        // In a password, `${` may be meant literally. A `sentinel` line may hold one too, as in
+        // `sentinel auth-pass`.
         let may_be_password = names_secret_of_kind(name, CREDENTIALS) || name == "sentinel";
         if !may_be_password {
+            // An empty mark is shown as `$`, so the value still reads as it was written.
             *value = value.replacen('$', &mark_unresolved(""), 1);
         }
     }
@@ -434,6 +452,7 @@ fn read_word(chars: &mut Peekable<Chars<'_>>) -> String {
 /// the arguments that follow are its values.
 pub(super) fn arguments_to_lines(arguments: &[(String, Place)]) -> Vec<(String, Place)> {
     let mut lines: Vec<(String, Place)> = Vec::new();
+    // Whether the last option still lacks its value. `--port` does, but `"--port 6379"` does not.
     let mut expects_value = false;
 
     for (argument, place) in arguments {
@@ -444,7 +463,8 @@ pub(super) fn arguments_to_lines(arguments: &[(String, Place)]) -> Vec<(String, 
                 expects_value = !option.contains(char::is_whitespace);
             }
         } else if !expects_value && argument.starts_with(UNRESOLVED_START) {
-            // Where an option can stand, an unresolved argument may be any number of options.
+            // In `--port 6379 $EXTRA_FLAGS`, the variable is not a value of `--port`, and may hold
+            // any options. As a line of its own, it is later read as an unknown line.
             lines.push((argument.clone(), place.clone()));
         } else if let Some((line, _)) = lines.last_mut() {
             let escaped = argument.replace('\\', "\\\\").replace('"', "\\\"");

@@ -58,8 +58,9 @@ impl Volume {
     pub fn outlives_the_pod(&self) -> bool {
         match self {
             Self::Claim { .. } | Self::Template { .. } | Self::HostPath { .. } => true,
-            // Any kind that is neither created for the pod nor filled from the cluster's own
-            // objects is stored elsewhere: nfs, csi, vsphereVolume and so on.
+            // `ephemeral` and `gitRepo` volumes are created for each pod, and read-only ones only
+            // show other objects. Every other kind, such as `nfs` or `csi`, is stored outside the
+            // pod.
             Self::Other { kind } => {
                 !self.is_read_only() && !matches!(kind.as_str(), "ephemeral" | "gitRepo")
             }
@@ -99,13 +100,14 @@ pub(super) fn find_storage(
     container: &Container<'_>,
     dir: String,
 ) -> Data {
-    let owner = container.workload.object;
+    let workload_object = container.workload.object;
+    // The directory is in the container's own layer, unless the loop finds a mount above it.
     let mut data = Data {
         dir,
         volume: Volume::Container,
         mount_path: String::new(),
         mount: String::new(),
-        place: owner.place_of(&container.pointer),
+        place: workload_object.place_of(&container.pointer),
         below: Vec::new(),
     };
 
@@ -117,7 +119,7 @@ pub(super) fn find_storage(
             if data.mount_path.len() < mount_path.len() {
                 data.volume = volume_named(index, container, field("name"));
                 data.mount_path = mount_path;
-                data.place = owner.place_of(&pointer);
+                data.place = workload_object.place_of(&pointer);
                 data.mount = pointer;
             }
         } else if is_within(&mount_path, &data.dir) {
@@ -150,6 +152,7 @@ fn volume_named(index: &ObjectIndex<'_>, container: &Container<'_>, name: &str) 
         return Volume::HostPath { path: path.to_owned() };
     }
 
+    // Besides `name`, a volume has one field, which is named after its kind.
     let source = volume
         .as_object()
         .and_then(|fields| fields.iter().find(|(key, value)| *key != "name" && !value.is_null()));
@@ -164,8 +167,9 @@ fn volume_named(index: &ObjectIndex<'_>, container: &Container<'_>, name: &str) 
 }
 
 impl Container<'_> {
-    /// Describes the volume behind a path if it may already have files before the manifests are
-    /// applied. Returns `None` for any other volume.
+    /// Describes the volume behind a path if it is an *outside volume*: one that may already have
+    /// files before the manifests are applied. An example of the result is
+    /// `config (hostPath /etc/redis)`. Returns `None` for any other volume.
     pub(super) fn outside_volume(&self, index: &ObjectIndex<'_>, path: &str) -> Option<String> {
         let data = find_storage(index, self, normalize_path(path));
         let source = match &data.volume {
@@ -231,6 +235,8 @@ fn may_bind_host_path(index: &ObjectIndex<'_>, claim: &Value, claim_name: &str) 
         .any(|volume| volume.is_unpinned_host_path() && may_bind(claim, claim_name, volume))
 }
 
+/// Whether Kubernetes may bind the claim to this `PersistentVolume`. If either names a partner,
+/// that decides. Otherwise their storage classes must match.
 fn may_bind(claim: &Value, claim_name: &str, volume: &Object) -> bool {
     let requested_volume = json::text(claim, "/spec/volumeName");
     if !requested_volume.is_empty() {
@@ -270,7 +276,8 @@ fn describe_existing_volume(
         }
     }
 
-    // An empty class turns dynamic provisioning off.
+    // `storageClassName: ""` turns dynamic provisioning off, so the claim can only bind a volume
+    // that the cluster has already.
     if class == Some("") { Some("a PersistentVolume that is in no file".to_owned()) } else { None }
 }
 

@@ -35,8 +35,11 @@ impl<'v> ImageVariables<'v> {
             .find(|variable| variable.name.strip_prefix(self.prefix) == Some(name))
     }
 
-    /// Returns the value of a variable with its location, or `None` if it is unset or empty. A
-    /// value that comes from a file (`NAME_FILE`) or from outside the manifests is marked unknown.
+    /// Returns the value of a variable with its location, or `None` if it is unset or empty.
+    ///
+    /// The value is marked as unresolved, which means that only the running container knows it, if
+    /// it is not in the manifests or is read from a file. For example, `REDIS_PASSWORD_FILE` takes
+    /// the place of `REDIS_PASSWORD`.
     fn get(&self, name: &str) -> Option<ScriptWord> {
         if let Some(file_variable) = self.find(&format!("{name}_FILE")) {
             return Some((mark_unresolved(&file_variable.name), file_variable.place.clone()));
@@ -52,6 +55,7 @@ impl<'v> ImageVariables<'v> {
         let Some((flags, place)) = self.get(name) else { return Vec::new() };
         flags
             .split_whitespace()
+            // A pair of quotes is an empty argument, as in `--save ""`.
             .map(|word| if matches!(word, "\"\"" | "''") { "" } else { word })
             .map(|word| (word.to_owned(), place.clone()))
             .collect()
@@ -64,23 +68,26 @@ impl<'v> ImageVariables<'v> {
 }
 
 /// Applies the image's entry point to `words`, which are the container's `command` and `args`.
-/// `server` is the program that the image starts, or `None` if it is not a Redis image.
+/// `server_program` is the program that the image starts, or `None` if it is not a Redis image.
 pub(super) fn start_command(
     container: &Container<'_>,
     words: Vec<ScriptWord>,
-    server: Option<&str>,
+    server_program: Option<&str>,
     environment: &[Variable],
     files: &[MountedFile],
 ) -> StartCommand {
-    let Some(server) = server else { return StartCommand { words, is_configured_by_image: false } };
+    let Some(server_program) = server_program else {
+        return StartCommand { words, is_configured_by_image: false };
+    };
 
+    // A container's `command` replaces the entry point, while its `args` are passed to it.
     let is_overridden = container.items("command").next().is_some();
     let first_word = words.first().map(|(word, _)| word.as_str());
     let names_program =
         first_word.is_some_and(|word| !word.starts_with('-') && !word.ends_with(".conf"));
     let calls_stack_script = first_word == Some("/entrypoint.sh");
     let entry_point = ImageEntryPoint {
-        server,
+        server: server_program,
         variables: ImageVariables::new(container, environment),
         place: container.workload.object.place_of(&container.pointer),
         is_overridden,
@@ -131,7 +138,8 @@ impl ImageEntryPoint<'_> {
         words.extend([self.word("--protected-mode"), self.word("no")]);
         words.extend(self.variables.flags("ARGS"));
 
-        // If the container names a program, that is the entry point script itself.
+        // The container either gives only options, or calls `/entrypoint.sh` itself. That word is
+        // dropped, because the words above take the place of the script.
         let words_to_skip = if self.supplies_program { 0 } else { 1 };
         words.extend(container_words.into_iter().skip(words_to_skip));
         StartCommand { words, is_configured_by_image: false }
@@ -141,16 +149,19 @@ impl ImageEntryPoint<'_> {
     fn bitnami_command(&self, container_words: Vec<ScriptWord>) -> StartCommand {
         let calls_entry_point =
             container_words.first().is_some_and(|(word, _)| word.ends_with("/entrypoint.sh"));
-        let program_position = usize::from(calls_entry_point);
+        let program_position = if calls_entry_point { 1 } else { 0 };
         let program_is_run_script =
             container_words.get(program_position).is_some_and(|(word, _)| word.ends_with("run.sh"));
         let entry_point_runs = !self.is_overridden || calls_entry_point;
 
         let words_to_skip = if entry_point_runs && program_is_run_script {
+            // `[entrypoint.sh] run.sh OPTIONS`: only the options are kept.
             program_position + 1
         } else if self.supplies_program {
+            // The container gives only options, or nothing.
             0
         } else {
+            // The container starts a program of its own, such as `redis-server` or a shell.
             return StartCommand { words: container_words, is_configured_by_image: false };
         };
 
@@ -172,11 +183,14 @@ impl ImageEntryPoint<'_> {
         if family == Some(ImageFamily::Valkey) && !self.is_overridden {
             words.extend(self.variables.flags("EXTRA_FLAGS"));
         }
-        StartCommand { words, is_configured_by_image: self.supplies_program && family.is_none() }
+        // The entry point of an unknown image may add settings that we cannot see.
+        let runs_unknown_entry_point = self.supplies_program && family.is_none();
+        StartCommand { words, is_configured_by_image: runs_unknown_entry_point }
     }
 }
 
-/// Adds the settings that an image makes before the server reads its arguments.
+/// Adds the settings that an image makes before the server reads its arguments. It is called only
+/// if [`StartCommand::is_configured_by_image`] is set, so the image is Bitnami's or an unknown one.
 pub(super) fn configure(
     container: &Container<'_>,
     environment: &[Variable],
@@ -191,20 +205,25 @@ pub(super) fn configure(
         return;
     }
 
-    // A config file in `mounted-etc` replaces all of Bitnami's own settings.
+    // The product is `redis` or `valkey`, also for an image such as `redis-cluster`.
     let product = image.base().split('-').next().unwrap_or_default();
     let mounted_path = |name: &str| format!("/opt/bitnami/{product}/mounted-etc/{name}.conf");
-    if include_if_present(&mounted_path(product), disk, &place, config) {
+
+    // A config file in `mounted-etc` replaces all of Bitnami's own settings.
+    let has_own_config_file = include_if_present(&mounted_path(product), disk, &place, config);
+    if has_own_config_file {
         return;
     }
 
     let default_path = format!("/opt/bitnami/{product}/etc/{product}.conf");
     let is_default_replaced = include_if_present(&default_path, disk, &place, config);
     if !is_default_replaced {
+        // These are the settings in the image's own default file.
         config.put("dir", &format!("/bitnami/{product}/data"), &place);
         config.put("save", "", &place);
     }
 
+    // Bitnami's scripts then edit that file. Each later setting overrides an earlier one.
     config.put("appendonly", "yes", &place);
     apply_bitnami_variables(&ImageVariables::new(container, environment), config);
     if image.base().ends_with("-cluster") {
@@ -232,10 +251,13 @@ fn include_if_present(
 fn apply_bitnami_variables(variables: &ImageVariables<'_>, config: &mut Config) {
     let replication_mode = variables.get("REPLICATION_MODE").map(|(mode, _)| mode);
 
+    // Bitnami's Sentinel image has its own variable for the port. A container with a replication
+    // mode is a Redis, so that variable does not give its port.
     let mut port = variables.get("PORT_NUMBER");
     if port.is_none() && replication_mode.is_none() {
         port = variables.get("SENTINEL_PORT_NUMBER");
     }
+    // Bitnami writes `save 900 1` as `900#1`.
     let save_points =
         variables.get("RDB_POLICY").map(|(policy, place)| (policy.replace('#', " "), place));
 

@@ -47,24 +47,26 @@ pub(super) fn variables(index: &ObjectIndex<'_>, container: &Container<'_>) -> V
     variables_within(&Guard::default(), index, container)
 }
 
-/// Like [`variables`], but charges the expansion of `$(NAME)` references to the size budget of the
-/// `guard`, which protects against values that grow without bound. If that budget is exceeded, all
-/// values with references are unknown.
+/// Like [`variables`], but uses the caller's `guard`.
+///
+/// A guard limits how much text the expansion of `$(NAME)` references may produce. Without it,
+/// variables that each repeat the previous one twice would grow exponentially. If the limit is
+/// exceeded, all values with references are unknown.
 pub(super) fn variables_within(
     guard: &Guard,
     index: &ObjectIndex<'_>,
     container: &Container<'_>,
 ) -> Vec<Variable> {
-    let owner = container.workload.object;
+    let workload = container.workload.object;
     let mut environment = Vec::new();
 
     for (_, entry) in container.items("envFrom") {
-        for variable in read_env_from_entry(index, owner, entry) {
+        for variable in read_env_from_entry(index, workload, entry) {
             define(&mut environment, variable);
         }
     }
     for (entry_pointer, entry) in container.items("env") {
-        if let Some(variable) = read_env_entry(index, owner, &entry_pointer, entry) {
+        if let Some(variable) = read_env_entry(index, workload, &entry_pointer, entry) {
             define(&mut environment, variable);
         }
     }
@@ -80,11 +82,11 @@ fn define(environment: &mut Vec<Variable>, variable: Variable) {
 }
 
 /// Returns a variable for each key of the ConfigMap or Secret that an entry of `envFrom` names.
-fn read_env_from_entry(index: &ObjectIndex<'_>, owner: &Object, entry: &Value) -> Vec<Variable> {
+fn read_env_from_entry(index: &ObjectIndex<'_>, workload: &Object, entry: &Value) -> Vec<Variable> {
     let prefix = entry.get("prefix").and_then(Value::as_str).unwrap_or_default();
 
     let mut imported = Vec::new();
-    for source in index.referenced_objects(owner, entry, &ENV_FROM_SOURCES) {
+    for source in index.referenced_objects(workload, entry, &ENV_FROM_SOURCES) {
         for key in keys(source) {
             let Some((value, value_pointer)) = decoded_entry(source, &key) else { continue };
             imported.push(Variable {
@@ -101,18 +103,20 @@ fn read_env_from_entry(index: &ObjectIndex<'_>, owner: &Object, entry: &Value) -
 /// Reads an entry of `env`, without expanding references. `None` if it has no name.
 fn read_env_entry(
     index: &ObjectIndex<'_>,
-    owner: &Object,
+    workload: &Object,
     entry_pointer: &str,
     entry: &Value,
 ) -> Option<Variable> {
     let name = text_field(entry, "name")?.to_owned();
     let Some(value_from) = pointer::field(entry, "valueFrom") else {
         let value = text_field(entry, "value").unwrap_or_default().to_owned();
-        let place = owner.place_of(&pointer::join(entry_pointer, "value"));
+        let place = workload.place_of(&pointer::join(entry_pointer, "value"));
         return Some(Variable { name, value: Some(value), source: None, place });
     };
 
-    let place = owner.place_of(&pointer::join(entry_pointer, "valueFrom"));
+    let place = workload.place_of(&pointer::join(entry_pointer, "valueFrom"));
+    // The value stays unknown, unless it is found in a ConfigMap or Secret of the manifests, or is
+    // the namespace.
     let mut variable = Variable { name, value: None, source: None, place };
 
     for (kind, field) in [("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")] {
@@ -122,7 +126,7 @@ fn read_env_entry(
 
         let source_key = ObjectKey {
             kind: kind.to_owned(),
-            namespace: owner.namespace().to_owned(),
+            namespace: workload.namespace().to_owned(),
             name: source_name.to_owned(),
         };
         if let Some(source) = index.get(&source_key)
@@ -136,7 +140,7 @@ fn read_env_entry(
 
     let field_path = pointer::get(value_from, "/fieldRef/fieldPath").and_then(Value::as_str);
     if field_path == Some("metadata.namespace") {
-        variable.value = Some(owner.namespace().to_owned());
+        variable.value = Some(workload.namespace().to_owned());
     }
     Some(variable)
 }
@@ -152,7 +156,7 @@ fn expand_references(guard: &Guard, environment: &mut [Variable]) {
     }
 
     let mut earlier_values: BTreeMap<String, String> = BTreeMap::new();
-    let mut expanded = Vec::new();
+    let mut expanded_variables = Vec::new();
     for variable in environment {
         let needs_expansion = has_references(variable);
         if needs_expansion && let Some(value) = &variable.value {
@@ -163,12 +167,13 @@ fn expand_references(guard: &Guard, environment: &mut [Variable]) {
             earlier_values.insert(variable.name.clone(), value.clone());
         }
         if needs_expansion {
-            expanded.push(variable);
+            expanded_variables.push(variable);
         }
     }
 
+    // Once the limit is exceeded, even the values that were expanded before count as unknown.
     if guard.check().is_err() {
-        for variable in expanded {
+        for variable in expanded_variables {
             variable.value = None;
         }
     }
@@ -179,7 +184,8 @@ fn has_references(variable: &Variable) -> bool {
     variable.source.is_none() && variable.value.as_ref().is_some_and(|value| value.contains('$'))
 }
 
-/// Returns the values by name. A value that only the cluster knows is marked as unknown.
+/// Returns the values by name. In place of a value that only the cluster knows, it has the
+/// variable's name, marked as unresolved.
 pub(super) fn values_by_name(variables: &[Variable]) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     for variable in variables {
@@ -212,6 +218,8 @@ impl Object {
 /// Returns the decoded value of a key of a ConfigMap or Secret, and the JSON pointer to it. `None`
 /// if there is no such key, or if its value is not text.
 pub(super) fn decoded_entry(object: &Object, key: &str) -> Option<(String, String)> {
+    // Each field is paired with whether it is in base64. `stringData` comes first, because it
+    // overrides `data`.
     let is_secret = object.kind() == "Secret";
     let fields = [("/stringData", false), ("/data", is_secret), ("/binaryData", true)];
 

@@ -111,8 +111,9 @@ pub struct Server {
     pub starts: Vec<Place>,
     /// The fixed address of its Compose service.
     pub(crate) address: Option<std::net::Ipv4Addr>,
-    /// The networks of its Compose service: the key in the file, and the name if that is the same
-    /// in every project.
+    /// The networks of its Compose service, by their keys in the file. The value is the network's
+    /// real name if that is the same in every Compose project, and `None` if it depends on the
+    /// project.
     pub(crate) networks: std::collections::BTreeMap<String, Option<String>>,
 }
 
@@ -246,7 +247,8 @@ impl Roles {
         let services = roles.services_of_servers(index);
         for InspectedContainer { container, environment, files, .. } in unclassified {
             let addresses = clients::addresses(&container, &environment, &files, &services);
-            let runs_to_completion = container.init || !container.workload.lasts();
+            let is_job = !container.workload.lasts();
+            let runs_to_completion = container.init || is_job;
             let id = ContainerId::from_container(&container);
             if !addresses.is_empty() {
                 roles.clients.push(Client { id, ends: runs_to_completion, addresses });
@@ -270,6 +272,7 @@ impl Roles {
         for container in workload.containers() {
             // An init container is read too, because it may write the files of a later container.
             let inspected = inspect(index, links, container, &mut written_files);
+            // A Job or an init container may be a client, but is never a server or an exporter.
             let is_long_running = workload.lasts() && !inspected.container.init;
             if !is_long_running {
                 unclassified.push(inspected);
@@ -297,7 +300,8 @@ impl Roles {
         (roles, unclassified)
     }
 
-    /// Returns the Services that lead to a server, followed by those that lead to a single pod.
+    /// Returns the Services that lead to all pods of a server, followed by those that select a
+    /// single one of its pods, such as `redis-0`.
     fn services_of_servers(&self, index: &ObjectIndex<'_>) -> clients::RedisServices {
         let shared_services = self.servers().flat_map(|server| &server.services).cloned();
         let pod_services = self
@@ -307,9 +311,9 @@ impl Roles {
         clients::RedisServices::new(shared_services.chain(pod_services))
     }
 
-    /// Whether the other containers of its pod wait for this container, because it is an init
-    /// container or a native sidecar. Exporters do not count, because a run removes an exporter
-    /// that cannot run.
+    /// Whether the other containers of its pod wait for this container. They do for each entry of
+    /// `initContainers`, which includes native sidecars. Exporters do not count, because a test run
+    /// removes an exporter that cannot run.
     pub(crate) fn is_awaited(&self, container: &Container<'_>) -> bool {
         if !container.pointer.contains("/initContainers/") {
             return false;

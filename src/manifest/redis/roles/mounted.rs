@@ -34,8 +34,9 @@ impl MountedFile {
     }
 }
 
-/// The kinds that a volume, or one source of a projected volume, can show. Each has the JSON
-/// pointer to the object's name.
+/// The kinds of objects that a volume can show, each with the JSON pointer to the object's name. A
+/// Secret is listed twice: a plain volume names it in `secretName`, and a source of a projected
+/// volume in `name`.
 pub(super) const SOURCE_NAMES: [(&str, &str); 3] = [
     ("ConfigMap", "/configMap/name"),
     ("Secret", "/secret/secretName"),
@@ -101,6 +102,7 @@ fn volume_sources(volume: &Value) -> impl Iterator<Item = &Value> {
 /// Secret. `reference` is the volume's `configMap` or `secret` field.
 fn paths_and_keys(object: &Object, reference: &Value) -> Vec<(String, String)> {
     let Some(items) = reference.get("items").and_then(Value::as_array) else {
+        // Without `items`, each key is a file of the same name.
         return environment::keys(object).into_iter().map(|key| (key.clone(), key)).collect();
     };
 
@@ -119,6 +121,8 @@ fn paths_and_keys(object: &Object, reference: &Value) -> Vec<(String, String)> {
 /// part of the volume.
 fn path_in_container(mount_path: &str, sub_path: &str, path_in_volume: &str) -> Option<String> {
     let sub_path = sub_path.trim_matches('/');
+    // If `subPath` names this very file, the mount path is the path of the file and not of a
+    // folder.
     if sub_path == path_in_volume {
         return Some(mount_path.to_owned());
     }
@@ -133,6 +137,9 @@ fn path_in_container(mount_path: &str, sub_path: &str, path_in_volume: &str) -> 
 
 /// Finds the deepest mount that holds a path of a container. Returns the name of its volume, the
 /// JSON pointer to the mount, and the path within the volume.
+///
+/// For example, with a mount at `/data` that has `subPath: redis`, the path `/data/dump.rdb` is
+/// `redis/dump.rdb` within the volume.
 pub(super) fn volume_of<'s>(
     container: &Container<'s>,
     path: &str,
@@ -195,6 +202,7 @@ impl Container<'_> {
 fn key_at_path(source: &Value, namespace: &str, path: &str) -> Option<(ObjectKey, String)> {
     for (kind, name_pointer) in SOURCE_NAMES {
         let Some(name) = source.pointer(name_pointer).and_then(Value::as_str) else { continue };
+        // `items` is next to the name: `/configMap/name` leads to `/configMap/items`.
         let (reference_pointer, _) = name_pointer.rsplit_once('/')?;
         let items = json::list(source, &format!("{reference_pointer}/items"));
 

@@ -42,10 +42,11 @@ impl Roles {
     /// pod mounts. Such a volume may hold settings in any form.
     pub(crate) fn assumed_empty_volumes(
         &self,
-        set: &ObjectIndex<'_>,
+        index: &ObjectIndex<'_>,
         server: &Server,
     ) -> Vec<Assumption> {
-        let object = set.get(&server.id.workload).filter(|object| !object.is_of_compose());
+        // This applies only to Kubernetes manifests, and not to Compose services.
+        let object = index.get(&server.id.workload).filter(|object| !object.is_of_compose());
         let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
         let containers = workload
             .containers()
@@ -55,8 +56,9 @@ impl Roles {
         for container in containers {
             for (_, mount) in container.items("volumeMounts") {
                 let path = mount_path(mount);
-                let Some(volume) = container.outside_volume(set, &path) else { continue };
-                if self.holds_data(&workload, mount) || is_log_or_system(set, &container, &path) {
+                let Some(volume) = container.outside_volume(index, &path) else { continue };
+                // Volumes for data, logs and system files are not expected to hold settings.
+                if self.holds_data(&workload, mount) || is_log_or_system(index, &container, &path) {
                     continue;
                 }
 
@@ -109,12 +111,12 @@ fn mount_path(mount: &Value) -> String {
 
 /// Whether the mount at this path is a log folder, or a system path in the container or on the
 /// node. Such a mount decides no setting.
-fn is_log_or_system(set: &ObjectIndex<'_>, container: &Container<'_>, path: &str) -> bool {
+fn is_log_or_system(index: &ObjectIndex<'_>, container: &Container<'_>, path: &str) -> bool {
     if path.split('/').any(is_log_folder) || is_system_path(path) {
         return true;
     }
 
-    let volume = data::find_storage(set, container, path.to_owned()).volume;
+    let volume = data::find_storage(index, container, path.to_owned()).volume;
     matches!(volume, Volume::HostPath { path: node_path } if is_system_path(&node_path))
 }
 
@@ -130,13 +132,13 @@ fn is_system_path(path: &str) -> bool {
 impl Container<'_> {
     /// Explains why a run cannot have this file, and what the user can do. `None` unless the file
     /// is on an outside volume.
-    pub(crate) fn outside_file(&self, set: &ObjectIndex<'_>, path: &str) -> Option<String> {
+    pub(crate) fn outside_file(&self, index: &ObjectIndex<'_>, path: &str) -> Option<String> {
         let object = self.workload.object;
         if object.is_of_compose() {
             return None;
         }
 
-        let volume = self.outside_volume(set, path)?;
+        let volume = self.outside_volume(index, path)?;
         Some(format!(
             "{path} is expected on the volume {volume}, whose content is not in the manifests: \
              supply by --with FILE a copy of {} that gets the file from a ConfigMap",
@@ -145,26 +147,30 @@ impl Container<'_> {
     }
 }
 
-/// Records in `config` the first config file that is on an outside volume and that no container
-/// could create. `directory` is the working directory of the server.
+/// Records in `config` the first config file that a test run cannot have: it is on an outside
+/// volume, and no container could create it. `directory` is the working directory of the server.
 pub(super) fn record_unavailable_file(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
     directory: &str,
     config: &mut Config,
 ) {
     for (file, place) in &config.missing {
         if let Some(path) = absolute_path(directory, file)
-            && let Some(why) = why_unavailable(set, container, &path)
+            && let Some(why) = why_unavailable(index, container, &path)
         {
             config.outside = Some(Unknown { why, place: place.clone() });
             return;
         }
     }
 
-    // A file that was read may be incomplete too, in two cases. Its path is a pattern, which may
-    // match more files on the volume. Or it has a mount of its own, which in a test run is an empty
-    // directory, so that a script cannot write the file.
+    // `config.files` are the files that we did find, but a test run may still lack them in two
+    // cases:
+    //
+    // - The path is a pattern, such as `/conf/*.conf`. It may match more files on the outside
+    //   volume.
+    // - A script writes the file, but the file has a mount of its own. In a test run that mount is
+    //   an empty directory, so the script cannot write it.
     let doubtful_paths: Vec<String> = config
         .files
         .iter()
@@ -172,8 +178,8 @@ pub(super) fn record_unavailable_file(
         .filter(|path| path.contains(['*', '?']) || is_mounted_alone(container, path))
         .collect();
     for path in doubtful_paths {
-        if let Some(why) = why_unavailable(set, container, &path) {
-            let place = data::find_storage(set, container, path.clone()).place;
+        if let Some(why) = why_unavailable(index, container, &path) {
+            let place = data::find_storage(index, container, path.clone()).place;
             config.add_unknown_line(
                 format!("its configuration is in {path}, which no file of these manifests holds"),
                 place.clone(),
@@ -201,14 +207,14 @@ fn is_mounted_alone(container: &Container<'_>, path: &str) -> bool {
 
 /// Explains why a run cannot have the server's file. `None` if the file is not on an outside
 /// volume, or if any container of the manifests may create it.
-fn why_unavailable(set: &ObjectIndex<'_>, server: &Container<'_>, path: &str) -> Option<String> {
-    let reason = server.outside_file(set, path)?;
+fn why_unavailable(index: &ObjectIndex<'_>, server: &Container<'_>, path: &str) -> Option<String> {
+    let reason = server.outside_file(index, path)?;
 
-    for container in set.manifests.workloads().flat_map(|workload| workload.containers()) {
+    for container in index.manifests.workloads().flat_map(|workload| workload.containers()) {
         let has_access = container
             .items("volumeMounts")
-            .any(|(_, mount)| gives_access(set, server, path, &container, mount));
-        if has_access && may_make_files(set, &container) {
+            .any(|(_, mount)| gives_access(index, server, path, &container, mount));
+        if has_access && may_make_files(index, &container) {
             return None;
         }
     }
@@ -217,13 +223,13 @@ fn why_unavailable(set: &ObjectIndex<'_>, server: &Container<'_>, path: &str) ->
 
 /// Whether the container `other` can create the server's file through its mount `other_mount`.
 fn gives_access(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     server: &Container<'_>,
     path: &str,
     other: &Container<'_>,
     other_mount: &Value,
 ) -> bool {
-    let storage = data::find_storage(set, server, path.to_owned());
+    let storage = data::find_storage(index, server, path.to_owned());
     let server_sub_path =
         server.workload.object.str_at(&format!("{}/subPath", storage.mount)).unwrap_or_default();
     let other_sub_path = json::text(other_mount, "/subPath");
@@ -232,10 +238,13 @@ fn gives_access(
         None => String::new(),
     };
 
+    // A mount of only this file is an empty directory in a test run, so nothing can write the file
+    // through it.
     let mounts_file_alone = storage.mount_path == path && other_sub_path == server_sub_path;
-    let is_above_file = Path::new(&path_in_volume).starts_with(other_sub_path);
+    // A mount with `subPath: logs` does not show the file `conf/redis.conf` of the same volume.
+    let shows_file = Path::new(&path_in_volume).starts_with(other_sub_path);
     let is_read_only = other_mount["readOnly"] == true;
-    if mounts_file_alone || !is_above_file || is_read_only {
+    if mounts_file_alone || !shows_file || is_read_only {
         return false;
     }
 
@@ -244,23 +253,26 @@ fn gives_access(
     if is_other_workload && matches!(storage.volume, Volume::Template { .. }) {
         return false;
     }
-    data::find_storage(set, other, mount_path(other_mount)).volume == storage.volume
+    data::find_storage(index, other, mount_path(other_mount)).volume == storage.volume
 }
 
 /// Whether any command of the container may create a file. An unknown entry point may do anything.
-fn may_make_files(set: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
+fn may_make_files(index: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     let has_unknown_entry_point =
         container.items("command").next().is_none() && !container.image().is_official();
-    has_unknown_entry_point || Script::all_commands(set, container).iter().any(may_make_file)
+    has_unknown_entry_point || Script::all_commands(index, container).iter().any(may_make_file)
 }
 
 fn may_make_file(command: &ScriptCommand) -> bool {
-    if command.output.as_ref().is_some_and(|path| !path.starts_with("/sys/")) {
+    // Writing below `/sys/`, as to turn off transparent huge pages, only changes a kernel setting.
+    let redirects_to_file = command.output.as_ref().is_some_and(|path| !path.starts_with("/sys/"));
+    if redirects_to_file {
         return true;
     }
-    // The commands of a script that could be read are listed too, and are judged by themselves.
-    let calls_known_script = command.calls_recorded_script;
-    if calls_known_script {
+
+    // The call of a script creates nothing by itself. If the script could be read, its commands are
+    // in the same list, and each of them is checked.
+    if command.calls_recorded_script {
         return false;
     }
 

@@ -144,20 +144,25 @@ pub(super) fn prepare_reader<'r>(
     let start_command =
         entrypoint::start_command(container, words, default_program, environment, files);
 
-    // Every container has this variable. It is added only now, because Kubernetes does not expand
-    // it in `command` and `args`.
+    // Every container has `HOSTNAME`, so a script can read it. But Kubernetes does not expand
+    // `$(HOSTNAME)` in `command` and `args`, so it is added only after those are expanded.
     values.entry("HOSTNAME".to_owned()).or_insert_with(|| mark_unresolved("HOSTNAME"));
 
     let disk = ContainerDisk { container: Some(container), mounted: files, written: written_files };
     let mut reader = ScriptReader::new(disk, values, image_sets_variables(container));
     reader.guard = guard.clone();
+    // Many images have a `docker-entrypoint.sh`. A call of it counts as a start of Redis only if
+    // something about the container suggests Redis.
     reader.entrypoint_starts_redis =
         is_redis || has_redis_port(container) || is_server_name(container.name());
     (reader, start_command)
 }
 
-/// Returns the values of the container's variables by name. Each Service variable that its command
-/// line or files mention is added as unknown.
+/// Returns the values of the container's variables by name.
+///
+/// Kubernetes also sets variables for each Service, such as `REDIS_SERVICE_HOST`. Each of those
+/// that the command line or the files mention is added with an unresolved value, which only the
+/// running container knows.
 fn variable_values(
     service_links: &ServiceLinks<'_>,
     container: &Container<'_>,
@@ -208,8 +213,10 @@ pub(super) fn read_start(
 ) -> ContainerStart {
     let (mut script_reader, start_command) =
         prepare_reader(service_links, container, environment, files, written, guard);
+    // This reads the scripts, and fills `missing_scripts` and `launches`. A launch is a command
+    // that starts a server.
     script_reader.start(start_command.words);
-    let mut uncertainty = why_incomplete(container, &script_reader.missing_scripts, guard);
+    let incomplete_reason = why_incomplete(container, &script_reader.missing_scripts, guard);
 
     let launches = script_reader.launches;
     let may_be_replica = launches.iter().any(starts_replica);
@@ -220,16 +227,20 @@ pub(super) fn read_start(
 
     let program = match &server {
         Some(launch) => launch.program,
-        None if uncertainty.is_some() => guess_from_image_and_ports(container),
+        None if incomplete_reason.is_some() => guess_from_image_and_ports(container),
         None => StartedProgram::Other,
     };
-    if let Some(launch) = &server
-        && uncertainty.is_none()
-        && master_launch_count > 1
-    {
-        let why = "its start script can start the server in more than one way".to_owned();
-        uncertainty = Some(Unknown { why, place: launch.place.clone() });
-    }
+
+    // One launch for a master and one for a replica is usual. With two for a master, as in the
+    // branches of an `if`, we cannot tell whose arguments apply.
+    let ambiguous_reason = match &server {
+        Some(launch) if master_launch_count > 1 => {
+            let why = "its start script can start the server in more than one way".to_owned();
+            Some(Unknown { why, place: launch.place.clone() })
+        }
+        _ => None,
+    };
+    let uncertainty = incomplete_reason.or(ambiguous_reason);
 
     let is_configured_by_image = start_command.is_configured_by_image;
     ContainerStart {
@@ -293,6 +304,7 @@ fn most_likely_launch(
     launches: Vec<ServerLaunch>,
 ) -> Option<ServerLaunch> {
     let expects_sentinel = has_only_sentinel_port(container);
+    // Of several equal launches, `max_by_key` returns the last.
     launches.into_iter().max_by_key(|launch| {
         let fits_ports = (launch.program == StartedProgram::Sentinel) == expects_sentinel;
         (!launch.is_temporary, fits_ports, !starts_replica(launch), launch.arguments.len())

@@ -35,16 +35,17 @@ const DEFAULT_FAILOVER_TIMEOUT_MS: u64 = 180_000;
 
 /// Describes a container that runs Redis.
 pub(super) fn describe_redis(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     inspected: &InspectedContainer<'_>,
     disk: &ContainerDisk<'_>,
 ) -> Redis {
     let container = &inspected.container;
     let workload = &container.workload;
-    let config = read_config(set, inspected, disk);
+    let config = read_config(index, inspected, disk);
     let port = redis_port(container, &config);
 
     let working_directory = WorkingDirectory::find(inspected);
+    // A relative or unset `dir` depends on the working directory, which may be unknown too.
     let dir = config.value("dir").unwrap_or_default();
     let mut unknown_dir = config.unknown("dir");
     if unknown_dir.is_none() && !dir.starts_with('/') {
@@ -60,35 +61,40 @@ pub(super) fn describe_redis(
     Redis {
         password: required_password(inspected, &config),
         hidden_start: inspected.start.uncertainty.clone(),
-        data: data::find_storage(set, container, data_directory),
+        data: data::find_storage(index, container, data_directory),
         unknown_dir,
         replicates,
         budgets: selectors::objects_selecting(
-            set,
+            index,
             workload,
             "PodDisruptionBudget",
             "/spec/selector",
         ),
-        policies: selectors::objects_selecting(set, workload, "NetworkPolicy", "/spec/podSelector"),
-        server: Server::from_container(set, inspected, port, config),
+        policies: selectors::objects_selecting(
+            index,
+            workload,
+            "NetworkPolicy",
+            "/spec/podSelector",
+        ),
+        server: Server::from_container(index, inspected, port, config),
     }
 }
 
 /// Describes a container that runs Sentinel.
 pub(super) fn describe_sentinel(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     inspected: &InspectedContainer<'_>,
     disk: &ContainerDisk<'_>,
 ) -> Sentinel {
-    let config = read_config(set, inspected, disk);
+    let config = read_config(index, inspected, disk);
     let port = configured_port(&config).unwrap_or(SENTINEL_PORT);
     let monitors = read_monitors(&config);
-    Sentinel { monitors, server: Server::from_container(set, inspected, port, config) }
+    Sentinel { monitors, server: Server::from_container(index, inspected, port, config) }
 }
 
 /// Returns the configuration that the container's server would have.
 fn read_config(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     inspected: &InspectedContainer<'_>,
     disk: &ContainerDisk<'_>,
 ) -> Config {
@@ -101,7 +107,8 @@ fn read_config(
     let Some(launch) = &inspected.start.server else { return config };
     read_command_line(launch, disk, &mut config);
 
-    // A setting that comes from an unset Compose variable is unknown.
+    // If a Compose file has `--maxmemory ${LIMIT}` and the variable is unset, we have filled in a
+    // value of our own. The user's real value is unknown, so the setting is marked as unresolved.
     for (name, variable) in container.workload.object.unset_settings() {
         if let Some(setting) = config.setting(name) {
             let place = setting.place.clone();
@@ -111,7 +118,7 @@ fn read_config(
 
     let working_directory = WorkingDirectory::find(inspected);
     outside::record_unavailable_file(
-        set,
+        index,
         container,
         &without_marks(&working_directory.path),
         &mut config,
@@ -153,8 +160,8 @@ fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &m
 }
 
 fn redis_port(container: &Container<'_>, config: &Config) -> u16 {
-    // An unknown port is most likely the one that the container declares. This guess is not relied
-    // on until the server has answered there.
+    // With a setting such as `--port $PORT`, the port is most likely the one that the container
+    // declares. This guess is not relied on until the server has answered there.
     if config.unknown("port").is_some()
         && let Some(declared) = container.ports().first()
     {
@@ -237,13 +244,15 @@ fn required_password(inspected: &InspectedContainer<'_>, config: &Config) -> Opt
     let text = setting.values.first().filter(|text| !text.is_empty())?;
     let place = setting.place.clone();
 
+    // First look for the variable that the password comes from, and then for a mounted file.
     let mut variables = inspected.environment.iter();
     let is_unresolved = setting.open;
     let variable = if is_unresolved {
-        // The text is a reference that could not be expanded, because only the cluster knows it.
+        // Only the cluster knows the value, so the text is still a reference such as `$(PASSWORD)`.
         let name = text.trim_start_matches(['$', '(', '{']).trim_end_matches([')', '}']);
         variables.find(|variable| variable.name == name)
     } else {
+        // Any reference has been expanded, so the variable can only be found by its value.
         variables.find(|variable| variable.value.as_deref().map(str::trim) == Some(text.as_str()))
     };
     if let Some(Variable { value, source, .. }) = variable {
@@ -277,6 +286,9 @@ impl Redis {
             }
         }
 
+        // `dir` is handled apart. If we found the command that starts the server,
+        // `self.unknown_dir` already says whether the directory is known. Otherwise the unread
+        // start may choose any.
         let mut unknown_dir = self.unknown_dir.clone();
         let lacks_start_command = self.server.starts.is_empty();
         if unknown_dir.is_none() && lacks_start_command {
@@ -311,7 +323,7 @@ impl ManifestSet {
     /// variables that are named like a password. Only the running server knows which one it uses.
     #[must_use]
     pub fn passwords_of(&self, id: &ContainerId) -> Vec<Password> {
-        let set = ObjectIndex::new(self);
+        let index = ObjectIndex::new(self);
         let Some(workload) = self.get(&id.workload).and_then(Workload::of) else {
             return Vec::new();
         };
@@ -321,12 +333,12 @@ impl ManifestSet {
         };
 
         let mut passwords = Vec::new();
-        for Variable { name, value, source, place } in environment::variables(&set, &container) {
+        for Variable { name, value, source, place } in environment::variables(&index, &container) {
             if is_secret(source.as_ref()) || mentions(&name, &[SecretKind::Password]) {
                 passwords.push(Password { value, source, place });
             }
         }
-        for file in mounted::files(&set, &container) {
+        for file in mounted::files(&index, &container) {
             let source = source_and_file_name(&file);
             if is_secret(source.as_ref()) {
                 let value = Some(file.content.trim().to_owned());
@@ -350,7 +362,7 @@ impl Server {
     }
 
     fn from_container(
-        set: &ObjectIndex<'_>,
+        index: &ObjectIndex<'_>,
         inspected: &InspectedContainer<'_>,
         port: u16,
         config: Config,
@@ -358,7 +370,7 @@ impl Server {
         let container = &inspected.container;
         let tls = Tls::from_config(container, &config);
         let services =
-            selectors::plain_and_tls_services(set, &container.workload, port, tls.as_ref());
+            selectors::plain_and_tls_services(index, &container.workload, port, tls.as_ref());
         let wiring = container.workload.object.compose_lifecycle().unwrap_or_default().wiring;
 
         Self {

@@ -34,8 +34,9 @@ pub(crate) struct TlsFile {
     pub(crate) holder: ObjectKey,
     pub(crate) entry: String,
     part: PemPart,
-    /// The setting that names the file, without its `-client`. Empty if the file was recognized
-    /// only by its name.
+    /// The setting that names the file, with `tls-client-key-file` counted as `tls-key-file`. It is
+    /// only compared, so that a file counts as new if another setting names it. Empty if the file
+    /// was recognized only by its name.
     setting: String,
 }
 
@@ -48,11 +49,13 @@ impl TlsFile {
         for (setting, expected_part) in PEM_FILE_SETTINGS {
             let Some(path) = server.config.value(setting) else { continue };
             let Some((holder, entry)) = container.source_of_file(path) else { continue };
-            // The extension wins, so that a setting that names the wrong file still fails.
+            // The extension wins. With the mistake `tls-cert-file tls.key`, the file gets a key, so
+            // that Redis fails here as it would in production.
             let part = part_by_extension(&entry).unwrap_or(expected_part);
             files.insert(Self { holder, entry, part, setting: setting.replace("-client", "") });
         }
 
+        // Probes and sidecars may use further files, which only a name such as `ca.crt` reveals.
         for WorkloadReference { to: holder, entry, .. } in
             WorkloadReference::for_workload(index, &container.workload)
         {
@@ -69,7 +72,7 @@ impl TlsFile {
 impl ManifestSet {
     /// Returns the first object that holds a generated certificate or key.
     pub(crate) fn generated_certificate(&self) -> Option<ObjectKey> {
-        // An object without places comes from no file.
+        // A stand-in comes from no file, so its fields have no locations (`places`).
         let mut stand_ins = self.objects.iter().filter(|object| object.places.is_empty());
         stand_ins
             .find(|object| object.entries().values().any(|(text, _)| x509::is_generated(text)))
@@ -83,6 +86,7 @@ pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String
     let index = ObjectIndex::new(set);
     let roles = Roles::from_index(&index);
 
+    // An object gets no certificate if any server that reads it would refuse a generated one.
     let refused_holders: BTreeSet<ObjectKey> = roles
         .servers()
         .filter(|server| !accepts_stand_in(&index, server))
@@ -152,7 +156,8 @@ fn needs_real_ca(
         && command.has_argument("--tls")
         && !command.has_argument("--insecure");
     let ca_file = command.arguments().iter().skip_while(|word| *word != "--cacert").nth(1);
-    verifies && !ca_file.is_some_and(|path| needs_stand_in(index, container, path))
+    let trusts_generated_ca = ca_file.is_some_and(|path| needs_stand_in(index, container, path));
+    verifies && !trusts_generated_ca
 }
 
 /// Whether the file at this path is mounted from a Secret or ConfigMap that is not in the set.

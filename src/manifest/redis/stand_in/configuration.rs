@@ -2,7 +2,8 @@
 //!
 //! Such an object is called a stand-in. Its values are invented for the test run. The draft is the
 //! copy of the manifests that is being adapted to the test cluster. A remark is a note to the user
-//! about such an edit.
+//! about such an edit. A [`SecretGenerator`] is a custom resource, such as an ExternalSecret, from
+//! which an operator would create a Secret.
 
 use super::{
     StandInDraft, certificates, format_places,
@@ -25,13 +26,13 @@ struct RequestedObject {
     places: Vec<Place>,
     /// The kind of value that each entry must hold.
     entries: BTreeMap<String, EntryMeaning>,
-    /// The generated certificates and keys, by entry.
+    /// The PEM texts of the certificates and keys that were made for it, by entry.
     generated: BTreeMap<String, String>,
 }
 
 impl RequestedObject {
-    /// Adds an entry that is read into this variable. If several variables read it, the first one
-    /// that shows its meaning decides.
+    /// Adds an entry that is read into this variable. If several variables read it, the first name
+    /// that suggests more than a random word decides, as `REDIS_URL` does.
     fn add_entry(&mut self, entry: String, variable: &str) {
         let new_meaning = guess_meaning(&entry, variable);
         let current = self.entries.entry(entry).or_insert(new_meaning);
@@ -43,11 +44,13 @@ impl RequestedObject {
     /// Adjusts the entries to those that the operator would write.
     fn adjust_to_operator(&mut self, generator: &SecretGenerator) {
         self.entries.retain(|entry, _| generator.may_provide(entry));
+        let no_variable = "";
         for entry in &generator.entries {
-            self.entries.entry(entry.clone()).or_insert_with(|| guess_meaning(entry, ""));
+            self.entries.entry(entry.clone()).or_insert_with(|| guess_meaning(entry, no_variable));
         }
     }
 
+    /// Whether an entry must hold the address of Redis, or a part of it.
     fn needs_address(&self) -> bool {
         self.entries
             .values()
@@ -66,15 +69,17 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     }
 
     let generators = SecretGenerator::find_all(&draft.set);
-    let mut generated = certificates::generate(&draft.set);
+    let mut pem_texts_by_object = certificates::generate(&draft.set);
     let mut address_by_namespace: BTreeMap<String, Option<StandInAddress>> = BTreeMap::new();
     for (key, mut requested) in missing {
         let Some(place) = requested.places.first().cloned() else { continue };
-        requested.generated = generated.remove(&key).unwrap_or_default();
+        requested.generated = pem_texts_by_object.remove(&key).unwrap_or_default();
         for entry in requested.generated.keys() {
             requested.entries.insert(entry.clone(), EntryMeaning::File);
         }
 
+        // A misspelled name gets a remark and no stand-in, so that the pod fails as it would in
+        // production. The intended object may be one that an operator creates, or one in a file.
         let generator = generators.get(&key);
         if let Some(generator) = generator {
             requested.adjust_to_operator(generator);
@@ -177,6 +182,7 @@ fn create_object(
     for (entry, meaning) in &requested.entries {
         let value = match (meaning, address) {
             (EntryMeaning::File, _) => requested.generated.get(entry).cloned().unwrap_or_default(),
+            // An entry for an address gets a random word too if no Redis has a Service.
             (EntryMeaning::Word, _) | (_, None) => random_word(key, entry),
             (_, Some(address)) => address.value(*meaning, &key.namespace),
         };
@@ -194,6 +200,8 @@ fn create_object(
         ""
     };
     let location = format_places(&requested.places);
+
+    // Messages about the stand-in point to the operator's resource, or else to the first reference.
     let place = if let Some(generator) = generator {
         let resource = &draft.set.objects[generator.index];
         let resource_place = resource.place.clone();
@@ -227,11 +235,14 @@ fn encode_entry(key: &ObjectKey, value: String) -> Value {
     Value::String(if key.kind == "Secret" { STANDARD.encode(value) } else { value })
 }
 
-/// Replaces each invented value of a stand-in with the real value from the `other` version, so that
-/// an upgrade does not seem to change it. Returns the objects in which a value was replaced.
+/// Replaces each invented value of a stand-in with the real value from the `other` version of the
+/// manifests. For example, only the old version has the password's Secret in a file. With a random
+/// password in the new version, the upgrade would seem to change it.
+///
+/// Returns the objects in which a value was replaced.
 pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet<ObjectKey> {
     let other = ObjectIndex::new(other);
-    // An object without places comes from no file.
+    // A stand-in comes from no file, so its fields have no locations (`places`).
     let stand_ins = set.objects.iter_mut().filter(|object| {
         object.places.is_empty() && matches!(object.kind(), "Secret" | "ConfigMap")
     });

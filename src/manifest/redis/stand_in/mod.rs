@@ -63,6 +63,7 @@ pub struct Completed {
 #[must_use]
 pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed {
     let mut draft = StandInDraft::new(set.clone(), surroundings);
+    // This turns file shares into claims, so it must come before the storage classes are created.
     volumes::replace(&mut draft);
     exported::clean(&mut draft);
     named::run_replication_controllers(&mut draft);
@@ -72,8 +73,9 @@ pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed
     named::complete(&mut draft);
     fs_group::check(&mut draft);
 
-    // A custom resource is kept only if its operator runs. The others were needed only to know
-    // what their operators would create.
+    // Remove the custom resources, such as an ExternalSecret. They were needed only to know what
+    // their operators would create. One stays if an object of the set belongs to it, because then
+    // its operator runs.
     let with_running_operator: Vec<ObjectKey> =
         draft.set.objects.iter().filter_map(Object::owning_custom_resource).collect();
     draft.set.objects.retain(|object| {
@@ -115,6 +117,7 @@ impl<'a> StandInDraft<'a> {
 
     /// Returns the names of the objects of a kind in a namespace.
     fn names(&self, kind: &str, namespace: &str) -> impl Iterator<Item = &str> {
+        // The index is sorted by kind, namespace and name, and the empty name sorts first.
         let first = object_key(kind, namespace, "");
         self.index
             .range(first.clone()..)
@@ -131,9 +134,9 @@ impl<'a> StandInDraft<'a> {
         self.set.objects.push(object);
     }
 
-    /// Adds a remark and returns true if the name of a missing object looks like a typing error for
-    /// that of an existing one. It then gets no stand-in, so that the pod fails as it would
-    /// elsewhere.
+    /// Checks whether the name of a missing object looks like a typing error for that of an
+    /// existing one. If so, it adds a remark and returns true. The caller must then create no
+    /// stand-in, so that the pod fails as it would in production.
     fn report_typing_error(
         &mut self,
         kind: &str,
@@ -168,6 +171,7 @@ fn object_key(kind: &str, namespace: &str, name: &str) -> ObjectKey {
 fn format_places<'p>(places: impl IntoIterator<Item = &'p Place>) -> String {
     let mut lines: Vec<String> = Vec::new();
     for place in places {
+        // Column 0 is not printed, so locations in the same line become equal.
         let line = Place { column: 0, ..place.clone() }.to_string();
         if !lines.contains(&line) {
             lines.push(line);

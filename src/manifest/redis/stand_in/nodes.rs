@@ -27,11 +27,9 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     if all_nodes.is_empty() {
         return;
     }
-    let mut usable_nodes: Vec<&Value> =
-        all_nodes.iter().filter(|node| accepts_any_pod(node)).collect();
-    if usable_nodes.is_empty() {
-        usable_nodes = all_nodes.iter().collect();
-    }
+    // Prefer the nodes that are neither tainted nor cordoned, if there are any.
+    let open_nodes: Vec<&Value> = all_nodes.iter().filter(|node| accepts_any_pod(node)).collect();
+    let usable_nodes = if open_nodes.is_empty() { all_nodes.iter().collect() } else { open_nodes };
 
     let substitutes = choose_substitutes(draft, &usable_nodes);
     let mut relaxer = ConditionRelaxer {
@@ -107,6 +105,7 @@ fn choose_substitutes(
         }
     }
 
+    // All unknown names are collected now. Assign the nodes to them in turn.
     for (substitute, node) in substitutes.values_mut().zip(usable_nodes.iter().cycle()) {
         text(node, "/metadata/name").clone_into(&mut substitute.node);
     }
@@ -203,7 +202,8 @@ impl<'n> ConditionRelaxer<'n> {
             return selected;
         }
 
-        // The host name goes first, because the other labels may belong to another node.
+        // Earlier labels win, so the host name goes first. If a pod asks for `node-1` and
+        // `disk: ssd`, and only `node-2` has that label, the pod stays on `node-1`.
         let host_name = wanted.iter().filter(|(key, _)| *key == HOSTNAME_LABEL);
         let other_labels = wanted.iter().filter(|(key, _)| *key != HOSTNAME_LABEL);
 
@@ -238,6 +238,7 @@ impl<'n> ConditionRelaxer<'n> {
         if nodes.iter().copied().any(is_selected) {
             return;
         }
+        // A volume on a tainted or cordoned node, which `nodes` lacks, stays there too.
         if object.kind() == "PersistentVolume" && self.all_nodes.iter().any(is_selected) {
             return;
         }
@@ -254,14 +255,15 @@ impl<'n> ConditionRelaxer<'n> {
             object.places.retain(|field, _| !field.starts_with(&prefix));
         }
 
-        // A term without conditions would select no node instead of every node.
+        // A term that has lost all its conditions should allow every node, but in Kubernetes an
+        // empty term selects none. So the whole affinity is removed.
         if has_empty_term {
             pointer::remove(&mut object.json, affinity);
         }
     }
 
-    /// Returns the `matchExpressions` of a term that one of the nodes meets together, and records
-    /// the others as removed. Earlier conditions take precedence.
+    /// Returns those `matchExpressions` of a term that one node can meet all at once, and records
+    /// the others as removed. If two conditions exclude each other, the earlier one stays.
     fn satisfiable_conditions(
         &mut self,
         object: &Object,
@@ -284,8 +286,9 @@ impl<'n> ConditionRelaxer<'n> {
         kept
     }
 
-    /// Replaces each required topology key that no node has with the host name, so that each node
-    /// is a domain. Otherwise pod affinity and spread constraints would leave the pod unscheduled.
+    /// Replaces each required topology key that no node has, such as `topology.kubernetes.io/zone`,
+    /// with the host name. Each node then counts as one zone. Otherwise pod affinity and spread
+    /// constraints would leave the pod unscheduled.
     fn replace_topology_keys(&mut self, object: &mut Object, spec_pointer: &str) {
         let affinity_terms = object
             .items_at(&format!("{spec_pointer}/affinity/podAffinity/{REQUIRED_AFFINITY_FIELD}"));
@@ -297,12 +300,15 @@ impl<'n> ConditionRelaxer<'n> {
             .map(|(at, term)| (format!("{at}/topologyKey"), text(term, "/topologyKey").to_owned()))
             .collect();
 
-        for (at, key) in topology_keys {
+        for (field_pointer, key) in topology_keys {
             if key.is_empty() || self.all_nodes.iter().any(|node| labels(node).contains_key(&key)) {
                 continue;
             }
-            self.replaced_topology_keys.entry(key).or_default().push(object.place_of(&at));
-            pointer::set(&mut object.json, &at, json!(HOSTNAME_LABEL));
+            self.replaced_topology_keys
+                .entry(key)
+                .or_default()
+                .push(object.place_of(&field_pointer));
+            pointer::set(&mut object.json, &field_pointer, json!(HOSTNAME_LABEL));
         }
     }
 }

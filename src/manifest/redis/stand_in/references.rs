@@ -44,16 +44,18 @@ impl WorkloadReference {
             references.extend(env_from_references(index, &container));
         }
 
-        for MountedSource { object_reference: whole, volume, items } in mounted_sources(workload) {
+        for MountedSource { object_reference, volume, items } in mounted_sources(workload) {
             if !items.is_empty() {
-                references.extend(items.iter().map(|item| whole.with_entry(text(item, "/key"))));
+                references.extend(
+                    items.iter().map(|item| object_reference.with_entry(text(item, "/key"))),
+                );
                 continue;
             }
 
-            references.push(whole.clone());
-            if index.get(&whole.to).is_none() {
+            references.push(object_reference.clone());
+            if index.get(&object_reference.to).is_none() {
                 let files = expected_files(index, workload, text(volume, "/name"));
-                references.extend(files.iter().map(|file| whole.with_entry(file)));
+                references.extend(files.iter().map(|file| object_reference.with_entry(file)));
             }
         }
         references
@@ -63,7 +65,9 @@ impl WorkloadReference {
     /// missing, the kubelet mounts an empty folder instead.
     pub(crate) fn by_sub_path(workload: &Workload<'_>) -> Vec<Self> {
         let mut references = Vec::new();
-        for MountedSource { object_reference: whole, volume, items } in mounted_sources(workload) {
+        for MountedSource { object_reference, volume, items } in mounted_sources(workload) {
+            // With `items`, a file's name need not be that of an entry. In a projected volume, the
+            // file may come from another of its sources.
             if !items.is_empty() || !volume["projected"].is_null() {
                 continue;
             }
@@ -73,7 +77,7 @@ impl WorkloadReference {
             for mount in mounts {
                 let sub_path = text(mount, "/subPath");
                 if mount["name"] == volume["name"] && is_entry_name(sub_path) {
-                    references.push(whole.with_entry(sub_path));
+                    references.push(object_reference.with_entry(sub_path));
                 }
             }
         }
@@ -88,22 +92,32 @@ impl WorkloadReference {
             .collect()
     }
 
-    /// Whether the manifests satisfy this reference, directly or through an operator. Returns
-    /// `None` if they say nothing about the object.
+    /// Whether the manifests satisfy this reference, directly or through an operator. `generators`
+    /// are the custom resources, such as an ExternalSecret, from which an operator creates a
+    /// Secret.
+    ///
+    /// Returns `Some(false)` if the object exists and lacks the entry, and `None` if the manifests
+    /// say nothing about the object.
     pub(crate) fn is_satisfied_by(
         &self,
         index: &ObjectIndex<'_>,
         generators: &BTreeMap<ObjectKey, SecretGenerator>,
     ) -> Option<bool> {
-        let entry = self.entry.as_deref();
-        match (index.get(&self.to), generators.get(&self.to)) {
-            (Some(object), Some(generator)) => Some(
-                entry.is_none_or(|entry| object.has_entry(entry) || generator.may_write(entry)),
-            ),
-            (Some(object), None) => Some(entry.is_none_or(|entry| object.has_entry(entry))),
-            (None, Some(generator)) => Some(entry.is_none_or(|entry| generator.may_provide(entry))),
-            (None, None) => None,
+        let object = index.get(&self.to);
+        let generator = generators.get(&self.to);
+        if object.is_none() && generator.is_none() {
+            return None;
         }
+        let Some(entry) = self.entry.as_deref() else { return Some(true) };
+
+        let has_entry = match object {
+            Some(object) => {
+                object.has_entry(entry)
+                    || generator.is_some_and(|generator| generator.may_write(entry))
+            }
+            None => generator.is_some_and(|generator| generator.may_provide(entry)),
+        };
+        Some(has_entry)
     }
 
     /// Returns the reference to the whole object that `owner` names at `pointer`, or `None` if that
@@ -145,9 +159,10 @@ fn volumes<'s>(workload: &Workload<'s>) -> impl Iterator<Item = (String, &'s Val
 
 fn mounted_sources<'s>(workload: &Workload<'s>) -> Vec<MountedSource<'s>> {
     let mut sources = Vec::new();
-    for (at, volume) in volumes(workload) {
-        let projected = workload.object.items_at(&format!("{at}/projected/sources"));
-        for (at, holder) in std::iter::once((at, volume)).chain(projected) {
+    for (volume_pointer, volume) in volumes(workload) {
+        // The object is named by the volume itself, or by each source of a projected volume.
+        let projected = workload.object.items_at(&format!("{volume_pointer}/projected/sources"));
+        for (at, holder) in std::iter::once((volume_pointer, volume)).chain(projected) {
             for (kind, field, name_field) in VOLUME_SOURCES {
                 let Some(source) = holder.get(field) else { continue };
                 if is_optional(source) {
@@ -155,11 +170,11 @@ fn mounted_sources<'s>(workload: &Workload<'s>) -> Vec<MountedSource<'s>> {
                 }
 
                 let name_pointer = format!("{at}/{field}/{name_field}");
-                if let Some(whole) =
+                if let Some(object_reference) =
                     WorkloadReference::named_at(workload.object, kind, &name_pointer)
                 {
                     sources.push(MountedSource {
-                        object_reference: whole,
+                        object_reference,
                         volume,
                         items: list(source, "/items"),
                     });
@@ -219,7 +234,8 @@ impl EnvImport {
 }
 
 /// Returns the references in a container's `envFrom`. Before them come the guessed entries of the
-/// objects that are in no file.
+/// objects that are in no file: if the container uses `$REDIS_PASSWORD` and nothing defines it, a
+/// missing object must be meant to.
 fn env_from_references(
     index: &ObjectIndex<'_>,
     container: &Container<'_>,
@@ -248,16 +264,14 @@ fn env_imports(container: &Container<'_>) -> Vec<EnvImport> {
                 continue;
             }
 
-            let whole = WorkloadReference {
+            let object_reference = WorkloadReference {
                 to: object_key(kind, object.namespace(), name),
                 entry: None,
                 variable: String::new(),
                 place: object.place_of(&format!("{at}/{field}/name")),
             };
-            imports.push(EnvImport {
-                object_reference: whole,
-                prefix: text(source, "/prefix").to_owned(),
-            });
+            imports
+                .push(EnvImport { object_reference, prefix: text(source, "/prefix").to_owned() });
         }
     }
     imports

@@ -1,7 +1,9 @@
-//! Makes a set's claims provisionable on this cluster.
+//! Makes sure that this cluster can provide a volume for each PersistentVolumeClaim of the
+//! manifests.
 //!
-//! It creates the claims and storage classes that are in no file. A class whose provisioner the
-//! cluster lacks gets the one that behaves most like it.
+//! It creates the claims and storage classes that are in no file, meaning that the manifests name
+//! them and do not define them. A class whose provisioner the cluster lacks gets the one that
+//! behaves most like it.
 //!
 //! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
 //! note to the user about such an edit.
@@ -51,7 +53,8 @@ impl ClassDemand {
 pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     create_missing_claims(draft);
 
-    for (name, demand) in adapt_claims(draft) {
+    let demands_by_class = adapt_claims(draft);
+    for (name, demand) in demands_by_class {
         if let Some(position) = draft.index.get(&object_key("StorageClass", "", &name)).copied() {
             adapt_class(draft, position, &name, &demand);
         } else if live_class(draft.surroundings, &name).is_none() {
@@ -77,13 +80,14 @@ fn is_local_path(class: &Value) -> bool {
 
 /// Creates a class that neither the files nor the cluster have.
 fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) {
-    // This program chose this name, not the user, and a remark about its use exists already.
-    let is_own_class = name == NETWORK_CLASS;
-    if !is_own_class
-        && let Some(place) = demand.places.first()
-        && draft.report_typing_error("StorageClass", "", name, place)
-    {
-        return;
+    // `NETWORK_CLASS` is a name that this program chose. So it is no typing error, and the edit
+    // that introduced it has its own remark.
+    let is_named_by_user = name != NETWORK_CLASS;
+    if is_named_by_user && let Some(place) = demand.places.first() {
+        let is_typing_error = draft.report_typing_error("StorageClass", "", name, place);
+        if is_typing_error {
+            return;
+        }
     }
 
     let mut class = json!({
@@ -92,10 +96,10 @@ fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) 
         "metadata": { "name": name },
     });
     let storage = demand.storage(provisioners::storage_by_class_name(name));
-    let behaviour = set_provisioner(&mut class, storage, draft.surroundings);
-    if !is_own_class {
+    let description = set_provisioner(&mut class, storage, draft.surroundings);
+    if is_named_by_user {
         let places = format_places(&demand.places);
-        draft.remark(format!("StorageClass {name} is in no file ({places}): {behaviour}"));
+        draft.remark(format!("StorageClass {name} is in no file ({places}): {description}"));
     }
     draft.add_object(class, demand.places.first().cloned().unwrap_or_default());
 }
@@ -112,13 +116,13 @@ fn adapt_class(draft: &mut StandInDraft<'_>, position: usize, name: &str, demand
     }
 
     let original = provisioners::storage_by_provisioner(&provisioner);
-    let behaviour = set_provisioner(&mut class.json, demand.storage(original), cluster);
+    let description = set_provisioner(&mut class.json, demand.storage(original), cluster);
 
     let reason = if original.is_some() { "this cluster does not have" } else { "is not known" };
     let location = format_places([&class.place_of("/provisioner")]);
     draft.remark(format!(
         "StorageClass {name} has the provisioner {provisioner} ({location}), which {reason}: \
-         {behaviour}"
+         {description}"
     ));
 }
 
@@ -133,6 +137,8 @@ fn set_provisioner(
     }
     class["volumeBindingMode"] = "WaitForFirstConsumer".into();
 
+    // Only the `DISK` provisioner can imitate cloud disks and network storage. Without it, and for
+    // storage on a node, the cluster's default class serves as the model.
     if storage == StorageBehavior::Node || !cluster.has_disks {
         return copy_provisioner(class, default_class(cluster));
     }
@@ -265,13 +271,15 @@ impl ClaimScan {
             return;
         }
 
-        // An empty class forbids provisioning, and no volume in the files fits.
+        // `storageClassName: ""` asks for an existing volume, but none in the files fits. Without
+        // the field, the default class creates one.
         if class.as_deref() == Some("") {
             self.empty_class_places.push(object.place_of(&class_field));
             pointer::remove(&mut object.json, &class_field);
             class = None;
         }
         let mut class = class.or_else(|| self.declared_default.clone());
+        // The field that asks for the class. Messages about the class point to it.
         let mut place = object.place_of(&class_field);
 
         // A directory on one node cannot be mounted on several nodes.
@@ -286,9 +294,12 @@ impl ClaimScan {
                 None => cluster_default,
             };
             if !cluster.has_disks && cluster_default.is_some_and(is_local_path) {
+                // The cluster has only such directories, as kind does, so the claim must do with
+                // one node.
                 self.multi_node_places.push(object.place_of(&modes_field));
                 pointer::set(&mut object.json, &modes_field, json!(["ReadWriteOnce"]));
             } else if serving_class.is_some_and(is_local_path) {
+                // The claim moves to another class, because of its access modes.
                 place = object.place_of(&modes_field);
                 self.multi_node_places.push(place.clone());
                 pointer::set(&mut object.json, &class_field, NETWORK_CLASS.into());
@@ -308,7 +319,9 @@ impl ClaimScan {
 fn create_missing_claims(draft: &mut StandInDraft<'_>) {
     for (ObjectKey { namespace, name, .. }, places) in missing_claims(draft) {
         let Some(place) = places.first() else { continue };
-        if draft.report_typing_error("PersistentVolumeClaim", &namespace, &name, place) {
+        let is_typing_error =
+            draft.report_typing_error("PersistentVolumeClaim", &namespace, &name, place);
+        if is_typing_error {
             continue;
         }
 
@@ -354,9 +367,10 @@ fn missing_claims(draft: &StandInDraft<'_>) -> BTreeMap<ObjectKey, Vec<Place>> {
         }
     }
 
-    missing.retain(|claim, _| match claim.name.rsplit_once('-') {
-        Some((stem, _)) => !templated.contains(&(claim.namespace.clone(), stem.to_owned())),
-        None => true,
-    });
+    let is_templated = |claim: &ObjectKey| {
+        let Some((stem, _ordinal)) = claim.name.rsplit_once('-') else { return false };
+        templated.contains(&(claim.namespace.clone(), stem.to_owned()))
+    };
+    missing.retain(|claim, _| !is_templated(claim));
     missing
 }

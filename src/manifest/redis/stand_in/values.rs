@@ -16,7 +16,8 @@ use std::{
     sync::LazyLock,
 };
 
-/// Differs from run to run. Within a run, an entry has the same value in every scenario.
+/// The source of the random words. Its seed differs from run to run. Within a run, an entry has the
+/// same value in every scenario.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 /// The endings of entries that are mounted as config files or scripts.
@@ -65,11 +66,14 @@ pub(super) fn guess_meaning(entry: &str, variable: &str) -> EntryMeaning {
         let name_word = name_word.to_uppercase();
         match address_form(&name_word) {
             Some(word_form) => form = form.or(Some(word_form)),
+            // These only complete the form, as in `CONNECTION_STRING` and `HOST_NAME`.
             None if matches!(name_word.as_str(), "STRING" | "NAME") => {}
             None => other_words.push(name_word),
         }
     }
 
+    // A plain `HOST` is taken for that of Redis, and `DATABASE_HOST` is not.
+    // `REDIS_SERVER_PASSWORD` is no address at all.
     let is_for_redis = other_words.is_empty() || other_words.iter().any(|word| means_redis(word));
     match form {
         Some(form) if is_for_redis && !has_credential_word(&other_words) => form,
@@ -130,8 +134,9 @@ impl StandInAddress {
             .into_iter()
             .filter(|redis| !redis.server.services.is_empty())
             .min_by_key(|redis| {
+                let is_in_other_namespace = redis.server.id.workload.namespace != namespace;
                 // `false` sorts first.
-                (redis.server.id.workload.namespace != namespace, redis.replicates)
+                (is_in_other_namespace, redis.replicates)
             })?;
         let service = ServicePort::of_clients(&redis.server.services)?.clone();
 
@@ -162,6 +167,8 @@ impl StandInAddress {
                 };
                 format!("{scheme}://{password}{host}:{port}")
             }
+            // Only `Endpoint` occurs here. The other two are no addresses, and the caller handles
+            // them.
             EntryMeaning::Endpoint | EntryMeaning::File | EntryMeaning::Word => {
                 format!("{host}:{port}")
             }

@@ -22,6 +22,7 @@ const SHARE_SOURCES: &[&str] = &["nfs", "azureFile", "cephfs", "glusterfs"];
 
 /// Replaces each external PersistentVolume, and each share that a pod mounts directly.
 pub(super) fn replace(draft: &mut StandInDraft<'_>) {
+    // The objects are taken out and put back one by one, because some volumes are left out.
     for object in std::mem::take(&mut draft.set.objects) {
         if object.kind() != "PersistentVolume" {
             draft.set.objects.push(object);
@@ -37,6 +38,7 @@ pub(super) fn replace(draft: &mut StandInDraft<'_>) {
 /// Returns the volume in a form that works on this cluster. Returns `None` if it must be left out,
 /// so that its claim gets a new volume from the cluster's own class.
 fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> Option<Object> {
+    // Only the local target has the `DISK` provisioner, whose volumes behave like cloud disks.
     let has_disks = draft.surroundings.has_disks;
     let key = volume.key();
     let location = format_places([&volume.place]);
@@ -45,6 +47,8 @@ fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> 
         draft.remark(format!(
             "{key} ({location}) needs the directory {path} on its node: it was made for this run"
         ));
+        // The directory of a `local` volume must exist already. With `hostPath`, the kubelet
+        // creates it.
         if !has_disks {
             let host_path = json!({ "path": path, "type": "DirectoryOrCreate" });
             pointer::remove(&mut volume.json, "/spec/local");
@@ -59,6 +63,7 @@ fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> 
             return None;
         }
 
+        // Any user may write to network storage, but only root to a new cloud disk.
         let mode = if is_network_storage(&volume, &source) { "0777" } else { "0755" };
         let disk = json!({
             "driver": DISK,
@@ -84,7 +89,7 @@ fn external_source(volume: &Object) -> Option<String> {
 }
 
 /// Whether a field is a volume source other than `hostPath` and `local`, which are on the cluster's
-/// own nodes.
+/// own nodes. The endings cover names such as `gcePersistentDisk` and `awsElasticBlockStore`.
 fn is_external_field(name: &str) -> bool {
     ["csi", "flexVolume", "iscsi", "fc", "rbd", "cinder"].contains(&name)
         || SHARE_SOURCES.contains(&name)
@@ -139,6 +144,7 @@ fn replace_shares(draft: &mut StandInDraft<'_>) {
         }
     }
 
+    // The list has an entry for each mount, so a claim that pods share occurs several times.
     for claim in claims {
         if !draft.has("PersistentVolumeClaim", &claim.namespace, &claim.name) {
             create_claim(draft, claim);

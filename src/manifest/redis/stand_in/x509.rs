@@ -53,6 +53,8 @@ static CA: LazyLock<Identity> =
     LazyLock::new(|| Identity::generate("redis-conformance stand-in CA"));
 static SERVER: LazyLock<Identity> =
     LazyLock::new(|| Identity::generate("redis-conformance stand-in"));
+/// The CA's own certificate in PEM, with the serial number 0 and the constraint that marks it as a
+/// CA.
 static CA_CERTIFICATE: LazyLock<String> =
     LazyLock::new(|| CA.certificate(0, BASIC_CONSTRAINTS, &der(BOOLEAN, &[TRUE])));
 
@@ -76,7 +78,7 @@ pub(super) fn chain(hosts: &BTreeSet<String>) -> String {
         .clone()
 }
 
-/// Returns the PEM private key that belongs to every [`chain`].
+/// Returns the PEM private key that belongs to every issued chain.
 pub(super) fn private_key() -> &'static str {
     &SERVER.private_key
 }
@@ -118,7 +120,8 @@ impl Identity {
     /// value is the sequence of `extension_items`.
     fn certificate(&self, serial: usize, extension_id: &[u8], extension_items: &[u8]) -> String {
         let version = der(VERSION, &der(INTEGER, &[VERSION_3]));
-        // An integer may not begin with a zero byte, so a 1 is put in front.
+        // DER forbids leading zero bytes in an integer. A small `serial` has many, so a 1 is put in
+        // front.
         let serial_number = der(INTEGER, &[&[1][..], &serial.to_be_bytes()].concat());
         let algorithm = sequence(&[der(IDENTIFIER, ECDSA_WITH_SHA256)]);
         // From the start of 2020 to the end of 2049.
@@ -129,13 +132,15 @@ impl Identity {
         let extension_value = der(OCTET_STRING, &der(SEQUENCE, extension_items));
         let extension = sequence(&[der(IDENTIFIER, extension_id), extension_value]);
 
+        let issuer = CA.name.clone();
+        let subject = self.name.clone();
         let to_be_signed = sequence(&[
             version,
             serial_number,
             algorithm.clone(),
-            CA.name.clone(),
+            issuer,
             validity,
-            self.name.clone(),
+            subject,
             public_key,
             der(EXTENSIONS, &sequence(&[extension])),
         ]);
@@ -155,7 +160,7 @@ fn der(tag: u8, content: &[u8]) -> Vec<u8> {
         _ => {
             let length_bytes: Vec<u8> =
                 content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
-            // There are at most eight, so the lowest byte is the whole count.
+            // This converts the count to a `u8`. It is at most 8, so its lowest byte is all of it.
             let byte_count = length_bytes.len().to_le_bytes()[0];
             encoded.push(LONG_LENGTH | byte_count);
             encoded.extend(length_bytes);

@@ -4,6 +4,10 @@
 //! publish on the Docker host. A run emulates these addresses, and the names and ports of the host.
 //! They exist only inside the run.
 //!
+//! Projects often name the host by its address in the local network, as in
+//! `--replicaof 192.168.1.10 6380`. No file says that this is the host. If no container has the
+//! address and the project publishes port 6380, we assume that it is; see [`AssumedHost`].
+//!
 //! A run is a test in which each service is a Kubernetes Deployment. A server is a Redis or a
 //! Sentinel, and `Project::model` is the merged Compose file as JSON.
 
@@ -89,7 +93,9 @@ pub(crate) struct Wiring {
     /// The address that we assume to be the host's. It is the same for all services of a project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) assumed_host: Option<AssumedHost>,
-    /// One of the fixed addresses or names of the host that appear in the service's settings.
+    /// One example of what the service's settings rely on and a run must emulate: a name of the
+    /// host, a name in `extra_hosts`, or a fixed address. A cluster cannot run such a service, and
+    /// quotes this in its reason.
     pub(crate) uses: Option<String>,
     /// The service's networks, by their key in the file. The value is the network's name, if that
     /// is the same in every project.
@@ -97,7 +103,8 @@ pub(crate) struct Wiring {
 }
 
 impl Wiring {
-    /// Records the assumed host address, and whether the service uses it.
+    /// Records the assumed host address. If the service uses that address and has no other example
+    /// in `uses`, it becomes the example.
     fn assume_host(&mut self, host: &AssumedHost, is_used: bool) {
         if is_used && self.uses.is_none() {
             self.uses = Some(host.address.to_string());
@@ -129,6 +136,7 @@ impl ProjectWiring {
     }
 
     fn assumed_host(&self) -> Option<&AssumedHost> {
+        // All services have the same one, so any of them will do.
         self.0.values().next()?.assumed_host.as_ref()
     }
 
@@ -164,10 +172,11 @@ impl Project {
             let words = possible_hosts(set, deployment);
             let mut wiring = self.wiring(&self.model["services"][name], &words, &pod_addresses);
             if let Some(host) = &assumed_host {
-                let is_contact = contacts
+                let contacts_host = contacts
                     .iter()
                     .any(|contact| contact.service == name && *contact.socket.ip() == host.address);
-                wiring.assume_host(host, is_contact || words.contains(&host.address.to_string()));
+                let mentions_host = words.contains(&host.address.to_string());
+                wiring.assume_host(host, contacts_host || mentions_host);
             }
             wirings.insert(name.to_owned(), wiring);
         }
@@ -191,6 +200,9 @@ impl Project {
         pod_addresses: &[String],
     ) -> Wiring {
         let hosts = extra_hosts(service);
+
+        // Collect all names that lead to the Docker host, and keep those that the service mentions.
+        // `extra_hosts` may give `HOST_NAME` another address, and then it is not among them.
         let mut host_names: Vec<String> =
             hosts.keys().filter(|name| hosts[*name] == HOST_GATEWAY).cloned().collect();
         host_names.push(HOST_GATEWAY.to_string());
@@ -239,7 +251,8 @@ impl Project {
     /// Returns the one address that the servers use and no container has, if all signs say that it
     /// is the host's.
     fn assumed_host(&self, contacts: &[Contact<'_>]) -> Option<AssumedHost> {
-        // These variables are unset, and were given the value `HOST_GATEWAY`.
+        // An unset variable that a server announces, as in `--replica-announce-ip ${HOST_IP}`, has
+        // been given the value `HOST_GATEWAY`. That address is then a guess too, which must fit.
         let variables = self.announced_variables();
         let mut unknown_contacts = Vec::new();
         for contact in contacts {
@@ -252,6 +265,7 @@ impl Project {
             }
         }
 
+        // Two unknown addresses, two variables, or one of each may stand for different machines.
         let address = *unknown_contacts.first()?.socket.ip();
         let has_several_machines = variables.len() > 1
             || unknown_contacts.iter().any(|contact| *contact.socket.ip() != address);
@@ -284,7 +298,8 @@ impl Project {
             let Some(publisher) = services_by_port.get(&contact.socket.port()) else {
                 return false;
             };
-            // A replica that would follow itself has its master on another machine.
+            // Take a service that publishes 6379 and has `--replicaof 192.168.1.10 6379`. If that
+            // address were the host, it would follow itself. So its master is on another machine.
             if *publisher == contact.service && !contact.is_announced {
                 return false;
             }
@@ -340,6 +355,8 @@ impl Project {
         let mut peers = addresses_in(server, &PEER_SETTINGS);
         peers.extend(&masters_in_extra_hosts);
 
+        // First case: the address is the fixed address of a service whose pod does not get it, for
+        // example because the run needs that subnet itself.
         for address in peers.iter().copied().chain(addresses_in(server, &["bind"])) {
             if addresses.is_reachable(address) {
                 continue;
@@ -355,6 +372,8 @@ impl Project {
             }
         }
 
+        // Second case: a peer's address belongs to no container. It may be that of the host, but
+        // the signs were not clear enough to assume so.
         let publishes_ports = services.values().any(|service| !list(service, "/ports").is_empty());
         let may_use_host = publishes_ports || !masters_in_extra_hosts.is_empty();
         if roles.servers().count() < 2 || !may_use_host {
@@ -382,7 +401,9 @@ fn ports_through_host(
         return None;
     }
 
-    // Only Docker Desktop lets a container reach the ports on the host's loopback interface.
+    // Only Docker Desktop lets a container reach the ports on the host's loopback interface. Two
+    // signs speak against it: the `extra_hosts` entry that Linux needs, and a host that is named by
+    // its address and never by `HOST_NAME`.
     let is_for_linux = wirings.values().any(Wiring::maps_host_gateway);
     let uses_only_address =
         assumed_host.is_some() && !wirings.values().any(Wiring::uses_docker_host_name);
@@ -393,7 +414,8 @@ fn ports_through_host(
     }
 }
 
-/// Whether an address is in a range that the Docker host could be in.
+/// Whether an address is in a range that the Docker host could be in. That is a private range, or,
+/// for an address that a server announces as its own, a range for examples such as `192.0.2.0/24`.
 fn may_be_host_address(address: Ipv4Addr, is_announced: bool) -> bool {
     let is_internal = address.is_private() || (is_announced && address.is_documentation());
     // Docker gives these to the containers of networks without a subnet.
@@ -566,6 +588,7 @@ fn published_ports(service: &Value, reachable: ReachablePorts) -> BTreeMap<u16, 
         .filter(|entry| has_host_port(entry))
         .flat_map(ComposePort::parse_all)
         .filter(|port| port.protocol == "TCP")
+        // `is_open` is false for a port that is published on loopback only.
         .filter(|port| port.is_open || reachable == ReachablePorts::All)
         .filter_map(|port| Some((port.published.parse().ok()?, port.target)))
         .collect()

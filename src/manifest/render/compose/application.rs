@@ -3,7 +3,10 @@
 //!
 //! Each Compose service is converted to a Deployment, whose `Object::places` maps JSON pointers to
 //! their locations in the files. Each fact is an extra key in that map, so that it comes with a
-//! location. The constants below are those keys.
+//! location. The constants below are those keys. For example, `depends_on: [db]` becomes the key
+//! `/dependencies/db`, with the location of that entry.
+//!
+//! A job library, such as Sidekiq or Celery, keeps a queue of jobs in Redis.
 
 use super::Project;
 use crate::{
@@ -110,11 +113,14 @@ impl Project {
         if !service["env_file"].is_array() {
             return;
         }
-        // A variable without a line of its own in `environment` comes from an env file.
-        let fallback = self.place(name, "environment", "");
+        // The variables of the env files have been merged into `environment` by now. They have no
+        // line there, so looking up their location gives the same as for the whole field.
+        let place_of_field = self.place(name, "environment", "");
         for variable in map(service, "/environment").keys() {
-            if self.place(name, "environment", variable) == fallback {
-                deployment.places.insert(format!("{FROM_ENV_FILE}/{variable}"), fallback.clone());
+            if self.place(name, "environment", variable) == place_of_field {
+                deployment
+                    .places
+                    .insert(format!("{FROM_ENV_FILE}/{variable}"), place_of_field.clone());
             }
         }
     }
@@ -142,6 +148,7 @@ impl Object {
     /// Returns the restart policy of a Compose service or a bare Pod.
     pub(crate) fn restart(&self) -> Restart {
         for policy in [Restart::Never, Restart::OnFailure] {
+            // The names of the variants are also the values of a Pod's `restartPolicy`.
             let name = format!("{policy:?}");
             let is_pod_policy = self.str_at("/spec/restartPolicy") == Some(name.as_str());
             if is_pod_policy || self.places.contains_key(&format!("{RESTART_POLICY}/{name}")) {

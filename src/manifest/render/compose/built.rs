@@ -1,7 +1,8 @@
 //! Handles Compose services that have `build`.
 //!
 //! It names the image of a service that has no `image`, and records the mounts that cover an
-//! application's code.
+//! application's code. For example, `.:/app` hides the code that the image has in `/app`. A test
+//! run does not copy the subfolders of a bind mount, so the application would lack files there.
 
 use super::Project;
 use crate::{
@@ -17,15 +18,16 @@ use std::path::Path;
 /// Our reference to a built image is this prefix followed by `PROJECT.SERVICE`. Compose's own name,
 /// such as `redis-exporter` in a folder `redis`, could be mistaken for a known image.
 const REFERENCE_PREFIX: &str = "compose-build:";
-/// The key of `images:` in the config file that stands for every built service.
+/// The key of `images:` in the config file that stands for every built service. It has the form of
+/// an image name, with a host that cannot exist.
 const ANY_SERVICE: &str = "built.invalid/application";
 
 // These facts have no field in a Deployment, so they are extra keys in its map of locations,
 // `Object::places`. Each is followed by a path in the container.
 
-/// A built service mounts its source tree or a volume for libraries here.
+/// The prefix for a path at which a built service mounts its source tree or a volume for libraries.
 const OVER_CODE: &str = "/mounts-over-code/";
-/// A bind mount that lacks its subfolders in a run.
+/// The prefix for a path at which a folder with subfolders is bind-mounted. A run leaves these out.
 const PARTLY_BOUND: &str = "/partly-bound/";
 /// Folders that a Dockerfile fills with libraries.
 const LIBRARY_FOLDERS: [&str; 4] = ["node_modules", "vendor", ".venv", "venv"];
@@ -89,6 +91,8 @@ impl Project {
 
         let image = text(service, "/image");
         if image.is_empty() {
+            // An example is a service `redis` with just `build: ./redis`. A `command` such as
+            // `redis-server` would show how it starts.
             let command_line = format!("{}{}", service["command"], service["entrypoint"]);
             let names_server = ["-server", "-sentinel"]
                 .iter()
@@ -96,6 +100,9 @@ impl Project {
             return !names_server && self.looks_like_redis(name, service);
         }
 
+        // With both `build` and `image`, the image's name is only a tag for the result of the
+        // build. It is enough to go by only if it is a known Redis image (it has a family), and
+        // the Dockerfile does not change the command.
         let overrides_command = !service["command"].is_null() || !service["entrypoint"].is_null();
         if overrides_command {
             return false;
@@ -104,7 +111,8 @@ impl Project {
         self.redis_build(service).is_some_and(|build| is_unknown_image || build.sets_command)
     }
 
-    /// Whether a service without an image has no `build`, or gets its image from an unset variable.
+    /// Whether no build gives the missing image of a service. Either it has no `build`, or its
+    /// image is only missing because a variable is unset, as in `image: ${REDIS_IMAGE}`.
     pub(super) fn cannot_be_built(&self, name: &str, service: &Value) -> bool {
         service["build"].is_null()
             || self.unset_variables_in(name).any(|(_, usage)| usage.field == "image")
@@ -125,12 +133,13 @@ impl Project {
 
             let is_over_code = if mount["type"] == "bind" {
                 let source = self.path(text(mount, "/source"));
-                let is_partial = self.has_subfolders(&source);
-                if is_partial {
+                let has_subfolders = self.has_subfolders(&source);
+                if has_subfolders {
                     deployment.places.insert(format!("{PARTLY_BOUND}{target}"), place.clone());
                 }
-                is_partial || build_context.as_ref() == Some(&source)
+                has_subfolders || build_context.as_ref() == Some(&source)
             } else {
+                // Docker fills a new volume, such as `/app/node_modules`, with the image's files.
                 let is_anonymous = mount["type"] == "volume" && text(mount, "/source").is_empty();
                 is_anonymous || is_library_folder(target)
             };

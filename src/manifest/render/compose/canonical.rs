@@ -89,6 +89,7 @@ pub(super) fn visit(value: &mut Value, pattern: &str, action: &mut dyn FnMut(&mu
     let (key, rest) = pattern.split_once('/').unwrap_or((pattern, ""));
     match (key, value) {
         (_, Value::Null) => {}
+        // The pattern is used up, so this value matches.
         ("", value) => action(value),
         ("*", Value::Array(items)) => {
             for item in items {
@@ -201,6 +202,7 @@ fn expand_extra_hosts(value: Value) -> Value {
         }
         Value::Array(items) => {
             for entry in items.iter().map(scalar) {
+                // The other spelling is `host:address`.
                 entries.push(if entry.contains('=') { entry } else { entry.replacen(':', "=", 1) });
             }
         }

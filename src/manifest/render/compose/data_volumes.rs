@@ -36,8 +36,8 @@ const OWNER_INIT_CONTAINER: &str = "new-volume";
 /// The user `redis` of the official image.
 const REDIS_USER_ID: u64 = 999;
 
-/// If the volume at `/new` is empty, gives it the owner and mode of the directory `$0`, or of `/`
-/// if the image lacks that directory.
+/// If the volume at `/new` is empty, gives it the owner and mode of the directory `$0`. If the
+/// image lacks that directory, the script sets `$1` to `/`, which `${1:-$0}` then uses instead.
 const COPY_OWNER_SCRIPT: &str = r#"[ -n "$(ls -A /new)" ] || { [ -d "$0" ] || set -- /; chown "$(stat -c %u:%g "${1:-$0}")" /new; chmod "$(stat -c %a "${1:-$0}")" /new; }"#;
 
 /// Mounts a volume at a data directory that the Compose file does not mount. It stands for the
@@ -60,10 +60,10 @@ pub(crate) fn with_image_volumes(
     declared: &BTreeMap<String, Vec<PathBuf>>,
 ) -> ManifestSet {
     let mut set = set.clone();
-    for service in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
-        let image = service.str_at(&format!("{POD_POINTER}/containers/0/image"));
+    for deployment in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
+        let image = deployment.str_at(&format!("{POD_POINTER}/containers/0/image"));
         if let Some(declared_paths) = image.and_then(|image| declared.get(image)) {
-            rename_implicit_volume(service, declared_paths);
+            rename_implicit_volume(deployment, declared_paths);
         }
     }
     set
@@ -71,37 +71,37 @@ pub(crate) fn with_image_volumes(
 
 /// Renames the volume that [`mount_implicit_volume`] added, according to the paths that the image
 /// declares.
-fn rename_implicit_volume(service: &mut Object, declared_paths: &[PathBuf]) {
-    let Some(mount_at) = find_implicit_entry(service, MOUNTS_POINTER) else { return };
-    let Some(volume_at) = find_implicit_entry(service, &format!("{POD_POINTER}/volumes")) else {
+fn rename_implicit_volume(deployment: &mut Object, declared_paths: &[PathBuf]) {
+    let Some(mount_at) = find_implicit_entry(deployment, MOUNTS_POINTER) else { return };
+    let Some(volume_at) = find_implicit_entry(deployment, &format!("{POD_POINTER}/volumes")) else {
         return;
     };
 
-    let data_dir = Path::new(text(&service.json, &format!("{mount_at}/mountPath")));
+    let data_dir = Path::new(text(&deployment.json, &format!("{mount_at}/mountPath")));
     let is_declared = declared_paths.iter().any(|path| data_dir.starts_with(path));
     let name = if is_declared { IMAGE_VOLUME } else { CONTAINER_LAYER };
 
     let mut entries = vec![mount_at, volume_at];
-    for (container_at, _) in service.items_at(&format!("{POD_POINTER}/initContainers")) {
-        entries.extend(find_implicit_entry(service, &format!("{container_at}/volumeMounts")));
+    for (container_at, _) in deployment.items_at(&format!("{POD_POINTER}/initContainers")) {
+        entries.extend(find_implicit_entry(deployment, &format!("{container_at}/volumeMounts")));
     }
     for at in entries {
-        pointer::set(&mut service.json, &format!("{at}/name"), name.into());
+        pointer::set(&mut deployment.json, &format!("{at}/name"), name.into());
     }
 }
 
 /// Returns the JSON pointer to the entry for the implicit volume in a list of volumes or mounts.
-fn find_implicit_entry(service: &Object, list_at: &str) -> Option<String> {
-    let (at, _) = service
+fn find_implicit_entry(deployment: &Object, list_at: &str) -> Option<String> {
+    let (at, _) = deployment
         .items_at(list_at)
         .find(|(_, entry)| entry["name"] == IMAGE_VOLUME || entry["name"] == CONTAINER_LAYER)?;
     Some(at)
 }
 
 /// Whether the data directory of a service starts with the owner that it has in the image.
-pub(crate) fn data_directory_has_image_owner(service: &Object) -> bool {
-    let init_containers = list(&service.json, &format!("{POD_POINTER}/initContainers"));
-    service.is_of_compose()
+pub(crate) fn data_directory_has_image_owner(deployment: &Object) -> bool {
+    let init_containers = list(&deployment.json, &format!("{POD_POINTER}/initContainers"));
+    deployment.is_of_compose()
         && init_containers.iter().any(|container| container["name"] == OWNER_INIT_CONTAINER)
 }
 
@@ -115,15 +115,21 @@ pub(crate) fn prepares_volume(pod: &Value, container: &Value) -> bool {
     is_from_compose && is_init_container && has_generated_name
 }
 
-/// Returns the directory of the image whose owner and mode such an init container copies.
+/// Returns the directory of the image whose owner and mode the init container
+/// [`OWNER_INIT_CONTAINER`] copies.
 #[cfg(target_os = "linux")]
 pub(crate) fn directory_of_image(container: &Value) -> Option<&Path> {
     // The command is `sh -c SCRIPT DIRECTORY`.
     container["command"][3].as_str().map(Path::new)
 }
 
-/// Whether the owner of a new volume matters to Redis: the service has a `user`, or root lacks a
-/// capability.
+/// Whether the owner of a new volume decides if Redis can write to it. That is the case if the
+/// service has a `user`, or if it runs as root and `cap_drop` takes away a capability that it
+/// needs.
+///
+/// The start script of the official image runs as root, gives the data directory to the user
+/// `redis` (which needs `CHOWN`), and then becomes that user (`SETUID`). `DAC_OVERRIDE` lets root
+/// ignore the permissions of files.
 fn depends_on_owner(deployment: &Object, redis: &Redis) -> bool {
     let is_granted = |capability: &str| has_capability(deployment, capability);
     let run_as_user = deployment.at(&format!("{POD_POINTER}/securityContext/runAsUser"));
@@ -131,14 +137,17 @@ fn depends_on_owner(deployment: &Object, redis: &Redis) -> bool {
     let is_root = user == 0;
 
     match &redis.data.volume {
-        // A folder of the host is assumed to belong to the user that Redis runs as.
+        // This claim stands for a folder of the host, which is assumed to belong to the service's
+        // `user`. It is only a problem if root switches to `redis` and cannot hand the folder over.
         Volume::Claim { name, .. } if name.starts_with("folder-") => {
             is_root && is_granted("SETUID") && !is_granted("CHOWN")
         }
         Volume::Claim { .. } | Volume::EmptyDir { .. } | Volume::Container if is_root => {
             !is_granted("CHOWN") || !is_granted("DAC_OVERRIDE")
         }
+        // The remaining arms are for a service with a `user` other than root.
         Volume::Claim { .. } => true,
+        // In the official image, the data directory belongs to the user `redis`.
         Volume::EmptyDir { .. } | Volume::Container => {
             user != REDIS_USER_ID && redis.server.id.image.family() == Some(ImageFamily::Redis)
         }
@@ -172,14 +181,18 @@ pub(super) fn copy_owner_from_image(deployment: &mut Object, redis: &Redis) {
         "volumeMounts": [{ "name": mount["name"], "mountPath": "/new" }],
     });
     append(deployment, &format!("{POD_POINTER}/initContainers"), init_container, &data.place);
+    // `user` has set an `fsGroup`, which would make the volume writable whatever its owner is.
     pointer::remove(&mut deployment.json, &format!("{POD_POINTER}/securityContext/fsGroup"));
 }
 
-/// If Redis writes into a mounted folder that also has other files, replaces that mount by a claim
-/// with copies of the files. Returns the claim, which the caller adds to the set.
+/// Handles a Redis that writes into a mounted folder of the project that also has other files, such
+/// as `./redis:/data` with a `redis.conf`. That folder has become a ConfigMap, which cannot be
+/// written to. This replaces the mount by a claim with copies of the files, and returns the claim,
+/// which the caller adds to the set.
 pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Option<Object> {
     let data = &redis.data;
     let subfolder = Path::new(&data.dir).strip_prefix(&data.mount_path).ok()?;
+    // The init container that copies the files has the claim at `/to`.
     let data_dir_in_claim = format!("/to/{}", subfolder.display());
     let create_data_dir = format!("mkdir -p {}", shlex::try_quote(&data_dir_in_claim).ok()?);
     claim_with_copies(set, &redis.server, &data.mount, create_data_dir, &data.place)
@@ -203,6 +216,7 @@ pub(super) fn claim_for_sentinel_folder(
     let claim = claim_with_copies(set, server, &mount_at, "chmod -R a+w /to".to_owned(), &place)?;
 
     let deployment = set.objects.iter_mut().find(|object| object.key() == server.id.workload)?;
+    // Record that the container works on a copy of the file.
     deployment.places.insert(format!("{COPIED_FILE}{file}"), place.clone());
     if shares_config_file(sentinel, all_sentinels) {
         let reason = format!(
@@ -228,7 +242,8 @@ fn config_source(sentinel: &Sentinel) -> Option<&Path> {
 }
 
 /// Replaces the ConfigMap that is mounted at the JSON pointer `mount_at` by a claim. An init
-/// container copies the files into the claim, and then runs `last_command`.
+/// container copies the files from the ConfigMap at `/from` into the claim at `/to`, and then runs
+/// `last_command`.
 ///
 /// Returns the claim, or `None` if the mount is not a writable folder of the project.
 fn claim_with_copies(
@@ -275,10 +290,11 @@ pub(crate) fn keep_anonymous_volumes(set: &ManifestSet) -> ManifestSet {
     let mut set = set.clone();
     for redis in Roles::of(&set).redis {
         let workload = &redis.server.id.workload;
-        let Some(service) = set.objects.iter_mut().find(|object| object.key() == *workload) else {
+        let Some(deployment) = set.objects.iter_mut().find(|object| object.key() == *workload)
+        else {
             continue;
         };
-        if let Some(claim) = replace_anonymous_volume(service, &redis) {
+        if let Some(claim) = replace_anonymous_volume(deployment, &redis) {
             set.objects.push(claim);
             set.finalize();
         }
@@ -288,21 +304,21 @@ pub(crate) fn keep_anonymous_volumes(set: &ManifestSet) -> ManifestSet {
 
 /// Replaces the anonymous volume with the data of Redis by a claim, and returns the claim. Returns
 /// `None` if the data is not on an anonymous volume.
-fn replace_anonymous_volume(service: &mut Object, redis: &Redis) -> Option<Object> {
-    if !service.is_of_compose() || service.has_data_in_container() {
+fn replace_anonymous_volume(deployment: &mut Object, redis: &Redis) -> Option<Object> {
+    if !deployment.is_of_compose() || deployment.has_data_in_container() {
         return None;
     }
 
-    let mount = service.at(&redis.data.mount);
+    let mount = deployment.at(&redis.data.mount);
     let volume_name = mount.map(|mount| mount["name"].clone()).unwrap_or_default();
-    let (volume_at, _) = service
+    let (volume_at, _) = deployment
         .items_at(&format!("{POD_POINTER}/volumes"))
         .find(|(_, volume)| volume["name"] == volume_name && volume["emptyDir"].is_object())?;
 
-    let claim_name = format!("anonymous-{}-{}", service.name(), redis.data.mount_path);
-    let claim = new_claim(&claim_name, &service.place_of(&volume_at));
+    let claim_name = format!("anonymous-{}-{}", deployment.name(), redis.data.mount_path);
+    let claim = new_claim(&claim_name, &deployment.place_of(&volume_at));
     let volume =
         json!({ "name": volume_name, "persistentVolumeClaim": { "claimName": claim.name() } });
-    pointer::set(&mut service.json, &volume_at, volume);
+    pointer::set(&mut deployment.json, &volume_at, volume);
     Some(claim)
 }

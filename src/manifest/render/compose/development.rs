@@ -17,7 +17,8 @@ use crate::{
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-// The keys in `Object::places`. The first three stand for the variants of `Development`.
+// The keys in `Object::places`, the map of source locations. The first three stand for the variants
+// of `Development`, and the last for `Object::runs_unattended`.
 const NAMED: &str = "/development";
 const DEBUGGED: &str = "/debugged";
 const LIKELY: &str = "/likely-development";
@@ -59,29 +60,34 @@ const NEUTRAL_WORDS: [&str; 14] = [
 /// The sign that a Redis is for development or tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Development {
-    /// The name of its file, folder or profile.
+    /// The name of its file, folder or profile, such as `compose.dev.yaml`.
     Named,
-    /// A service has an option for developers, nothing restarts, and Redis has no volume.
+    /// A service has an option for developers, such as `--reload`. Also, no service has a restart
+    /// policy, and Redis has no volume.
     Debugged,
-    /// The project builds an application and restarts nothing, and Redis is published and not set
-    /// up to keep data.
+    /// The project builds an application, and no service has a restart policy. Redis publishes a
+    /// port, and has neither a volume nor a command of its own.
     Likely,
-    /// The name of its overlay or values file. Such a cluster is still shared, so only its data
-    /// does not matter.
+    /// The name of its kustomize overlay or Helm values file, such as `overlays/dev`. Its data does
+    /// not matter, but its security does, because such a cluster is still shared.
     Overlay,
 }
 
 impl Development {
-    /// Whether this sign of development still counts, given what is known about the use of the
-    /// Redis as a cache, a queue or a store.
+    /// Whether this sign of development still counts, although the Redis is known to be used as a
+    /// cache, a queue or a store. The weaker the sign, the less is needed to override it.
     ///
-    /// `is_stated` means that the user states the use. `is_written` means that either the user or a
-    /// client's setting names it.
-    pub(crate) fn outweighs(self, is_stated: bool, is_written: bool) -> bool {
+    /// `is_stated_by_user` means that the user states the use. `is_named_by_user_or_client` also
+    /// holds if only a client's setting names it.
+    pub(crate) fn outweighs(
+        self,
+        is_stated_by_user: bool,
+        is_named_by_user_or_client: bool,
+    ) -> bool {
         match self {
             Self::Named => true,
-            Self::Debugged | Self::Overlay => !is_stated,
-            Self::Likely => !is_written,
+            Self::Debugged | Self::Overlay => !is_stated_by_user,
+            Self::Likely => !is_named_by_user_or_client,
         }
     }
 }
@@ -192,15 +198,17 @@ fn has_only_development_profiles(service: &Value) -> bool {
 /// Whether the folder or values file of an overlay is named for development.
 pub(crate) fn is_for_development(path: &Path, root: &BaseFolder) -> bool {
     let path = within_repository(path, root);
-    // The name of a folder is judged more strictly than that of a file, so a folder gets a dummy
-    // file name.
+    // `is_named_for_development` takes the last part of a path for a file name, in which any
+    // development word counts. A folder such as `speed-test` must not count, so it gets a dummy
+    // file name and is judged as a folder.
     let file = if path.extension().is_some() { path } else { path.join("_") };
     !has_word(&file.to_string_lossy(), &PRODUCTION_WORDS) && is_named_for_development(&file)
 }
 
 /// Whether a service's command reloads changed code, or lets every client send `DEBUG` to Redis.
 fn has_option_for_developers(service: &Value) -> bool {
-    // The command is either a list or one string.
+    // The command is either a list or one string. `list` gives the items of a list, and `chain`
+    // adds the command itself in case it is a string.
     let command = &service["command"];
     let words: Vec<&str> = list(command, "")
         .iter()

@@ -190,13 +190,17 @@ impl<'s> Dns<'s> {
         &self,
         host: &str,
         port: u16,
-        client: &Object,
+        client_object: &Object,
     ) -> Option<DnsAnswer<'s>> {
-        // A client that joins another service has the networks and the hosts file of that service.
-        let own_endpoint = self.endpoint(client.service_name())?;
+        // A client with `network_mode: service:NAME` has the networks and the hosts file of that
+        // service.
+        let own_endpoint = self.endpoint(client_object.service_name())?;
         let joined_endpoint =
             own_endpoint.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner));
         let client = joined_endpoint.unwrap_or(own_endpoint);
+
+        // This is left if the other container is outside the project, as with `container:NAME`, or
+        // if it joins a third one.
         if client.joins_other_container() {
             return Some(DnsAnswer::Unknown("it has the network of another container"));
         }
@@ -229,6 +233,7 @@ impl<'s> Dns<'s> {
 
     fn resolve_loopback(&self, client: &ComposeEndpoint, port: u16) -> DnsAnswer<'s> {
         let is_of_host = client.mode == HOST_MODE;
+        // With `network_mode: host`, `localhost` also leads to the ports that others publish.
         if is_of_host && let Some(target) = self.published.get(&port) {
             return DnsAnswer::Containers(self.containers(&target.stack), Some(target.port));
         }
@@ -289,12 +294,17 @@ impl<'s> Dns<'s> {
 
     /// Returns the result for a name that no service has.
     fn explain_unknown_name(&self, host: &str, client: &ComposeEndpoint) -> DnsAnswer<'s> {
+        // A name with a dot is a domain or an IPv4 address, and one with a colon is an IPv6
+        // address.
         if host.contains(['.', ':']) {
             return DnsAnswer::External;
         }
 
+        // Compose names a container `shop-redis-1`, and version 1 named it `shop_redis_1`. The
+        // first part is the name of the project, which we may have guessed wrong.
         let is_v1_name = self.is_container_name(host, '_');
-        if !client.is_named && (is_v1_name || self.is_container_name(host, '-')) {
+        let project_name_is_guessed = !client.is_named;
+        if project_name_is_guessed && (is_v1_name || self.is_container_name(host, '-')) {
             DnsAnswer::Unknown("it is the name of a container only if the project has that name")
         } else if is_v1_name {
             DnsAnswer::Unknown("only Docker Compose 1 gives a container this name")

@@ -37,7 +37,8 @@ impl Project {
         self.report_missing_restart(deployment, &name, &mut set.remarks);
     }
 
-    /// Adds a volume for a writable data directory that the Compose file does not mount.
+    /// Adds a volume for a writable data directory that the Compose file does not mount. The volume
+    /// stands for the one that the image declares there, or else for the container's own files.
     fn mount_unlisted_data_dir(
         &self,
         deployment: &mut Object,
@@ -54,21 +55,23 @@ impl Project {
         }
 
         // Docker Compose keeps a volume that the image declares until `down`.
-        let is_declared = image_declares_data_dir(redis);
+        let declares_volume = image_declares_data_dir(redis);
+        let surely_has_volume = declares_volume == Some(true);
+        let surely_lacks_volume = declares_volume == Some(false);
+
+        // With `read_only: true` and no volume, Redis cannot write in Docker. A volume would hide
+        // that.
         let is_read_only = security::is_read_only(service);
-        if is_read_only && is_declared == Some(false) {
+        if is_read_only && surely_lacks_volume {
             return;
         }
 
         self.mark_misplaced_volume(deployment, redis);
         let image_place = self.place(name, "image", "");
-        data_volumes::mount_implicit_volume(
-            deployment,
-            dir,
-            is_declared == Some(true),
-            &image_place,
-        );
-        if is_read_only && is_declared.is_none() {
+        data_volumes::mount_implicit_volume(deployment, dir, surely_has_volume, &image_place);
+
+        // If the image is unknown, Redis can now write where Docker might not let it.
+        if is_read_only && declares_volume.is_none() {
             self.record_ignored_field(deployment, "read_only", &Value::Null);
         }
 

@@ -38,7 +38,7 @@ pub(super) struct RedisBuild {
     pub(super) sets_command: bool,
     /// Whether its `CMD` or `ENTRYPOINT` mentions Sentinel.
     pub(super) starts_sentinel: bool,
-    /// The result of [`digest_of_options`].
+    /// A hash of the build's [`OPTIONS`], such as its `args`.
     options_digest: String,
 }
 
@@ -67,6 +67,7 @@ impl Project {
         };
 
         let instructions = parse_instructions(&content);
+        // Only the images of Redis and Valkey that we know have a family.
         let is_redis = ImageRef::parse(&base_image(&instructions, build)?).family().is_some();
         if !is_redis {
             return None;
@@ -100,7 +101,7 @@ impl RedisBuild {
         let mut hash = Sha256::new();
         hash.update(&self.options_digest);
         for file in self.files.iter().filter(|file| trust.is_inside_repository(file)) {
-            // The build would report a file that cannot be read.
+            // A file that cannot be read is skipped. Reporting it is left to `docker build`.
             let Ok(bytes) = fs::read(file.under(trust.root())) else { continue };
             for line in code_lines(&String::from_utf8_lossy(&bytes)) {
                 hash.update(format!("{line}\n"));
@@ -128,7 +129,7 @@ pub(super) fn digest_of_options(build: &Value) -> String {
 }
 
 /// Cuts the source of a `COPY` before its first wildcard or variable, so that a pattern stands for
-/// its folder.
+/// its folder: `conf/*.conf` gives `conf`.
 fn fixed_part(source: &str) -> PathBuf {
     source.split('/').take_while(|part| !part.contains(['*', '?', '$'])).collect()
 }
@@ -180,7 +181,8 @@ fn base_image(instructions: &[DockerInstruction], build: &Value) -> Option<Strin
     let mut last_image = None;
     for DockerInstruction { name, words } in instructions {
         // `FROM` sees only the arguments that are declared before the first stage.
-        if name == "ARG" && last_image.is_none() {
+        let is_before_first_stage = last_image.is_none();
+        if name == "ARG" && is_before_first_stage {
             for (argument, default) in words.iter().filter_map(|word| word.split_once('=')) {
                 let default = expand(default, &arguments);
                 arguments.entry(argument).or_insert(default);

@@ -25,7 +25,7 @@ pub(super) enum EnvFileFormat {
 #[derive(Debug, PartialEq, Eq)]
 enum EnvStatement<'t> {
     Comment,
-    /// A name without a value. It takes its value from the outer variables.
+    /// A name without a value. It takes its value from outside the file, such as the process.
     Inherited(&'t str),
     /// A name and a value in which `$` has no special meaning.
     Literal(&'t str, String),
@@ -58,6 +58,8 @@ pub(super) fn parse(
         guard.spend(Cost::Content, length).map_err(|refused| refused.at(place()))?;
         rest = after.trim_start();
 
+        // Each kind of value becomes a template for `interpolate`, in which `$$` is a plain `$`. A
+        // line with just `NAME` becomes `${NAME}`, and is skipped if `outer` lacks that variable.
         let (name, template) = match statement {
             EnvStatement::Interpolated(name, template) => (name, template),
             EnvStatement::Literal(name, value) => (name, value.replace('$', "$$")),
@@ -68,7 +70,7 @@ pub(super) fn parse(
                 first_invalid = Some(place());
                 continue;
             }
-            _ => continue,
+            EnvStatement::Comment | EnvStatement::Inherited(_) | EnvStatement::Invalid => continue,
         };
 
         let mut layers = outer.to_vec();

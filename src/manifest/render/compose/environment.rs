@@ -75,11 +75,11 @@ impl EnvLoader {
         }
     }
 
-    /// Reads the variables of this process.
+    /// Reads the variables of this process that the manifests may see.
     ///
-    /// Call this after each new Compose file. The command `gate` compares a base version with a
-    /// changed one, and shows the manifests only the variables that a file of the base version
-    /// names.
+    /// Call this again after each new Compose file, because more variables may have become visible.
+    /// The command `gate` tests an untrusted change against its base version. It shows the
+    /// manifests only the variables that the Compose files of the base have named so far.
     pub(super) fn read_process(&mut self) {
         let visible = self.trust.compose_environment().unwrap_or_else(|| env::vars_os().collect());
         self.process = visible
@@ -129,6 +129,7 @@ impl EnvLoader {
         named_at: Option<&Place>,
     ) -> Result<ComposeVariables, ManifestError> {
         let mut variables = ComposeVariables::new();
+        // `/dev/null` is a way to name no env file at all.
         for file in files.iter().filter(|file| *file != Path::new("/dev/null")) {
             if let Some(place) = named_at {
                 check_path_is_allowed(file, place, &self.trust)?;
@@ -207,7 +208,8 @@ impl EnvLoader {
     ) -> Result<ComposeVariables, ManifestError> {
         let mut stand_ins = self.sample_variables(file, outer)?;
 
-        // The interpolation only serves to collect the names that the commands refer to.
+        // `interpolate` calls `add_name` for each variable that the commands refer to, which adds
+        // it to `stand_ins` with an empty value. The interpolated text is not needed.
         let commands = ["command", "entrypoint", "healthcheck"]
             .map(|field| service[field].to_string())
             .concat();
@@ -216,6 +218,7 @@ impl EnvLoader {
         interpolate(&commands, &[], &mut add_name, &self.guard)
             .map_err(|refused| refused.at(place.clone()))?;
 
+        // A password gets a made-up value. Any other variable that is still empty stays unset.
         for (name, value) in &mut stand_ins {
             if is_password(name) {
                 *value = STAND_IN_PASSWORD.into();

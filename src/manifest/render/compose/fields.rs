@@ -1,9 +1,10 @@
 //! Sorts each field of a Compose service into one of three classes: enforced, without effect on a
 //! verdict, or ignored.
 //!
-//! An ignored field is recorded in the service's object. Reports show it as an [`Assumption`],
-//! which is a way in which the run differs from production. Its topic says which verdicts it
-//! concerns, and its `VerdictEffect` how ignoring the field could change them:
+//! A run tests each service as a Kubernetes Deployment, and its verdicts say what passed or failed.
+//! A field that the run ignores, such as `cpus`, is recorded in that Deployment. Reports show it as
+//! an [`Assumption`], which is a way in which the run differs from production. Its `VerdictTopic`
+//! says which verdicts it concerns, and its `VerdictEffect` how ignoring it could change them:
 //!
 //! - `None`: not at all.
 //! - `Helps`: a pass may depend on it, and the report says so.
@@ -48,7 +49,7 @@ const WITHOUT_EFFECT: &str = "annotations attach cgroup cpu_count cpu_percent cp
                               profiles pull_policy pull_refresh_after stdin_open tty";
 
 /// The prefix of the annotations of ignored fields. Each holds a digest of the field's value, so
-/// that `gate` sees a change.
+/// that the command `gate`, which compares two versions of the files, sees a change.
 const IGNORED_PREFIX: &str = "ignored.redis-conformance.io/";
 /// The prefix of the keys in `Object::places` for the ignored fields of an application, which is
 /// any service other than a Redis or Sentinel.
@@ -117,13 +118,15 @@ const fn in_context(key: &'static str, effect: VerdictEffect, topic: VerdictTopi
     IgnoredField { key, effect, topic, matters: |_| false }
 }
 
-/// The ignored fields of a Redis or Sentinel.
+/// The ignored fields of a Redis or Sentinel. An entry with its own `matters` is recorded only for
+/// the values that this function accepts.
 const SERVER_FIELDS: &[IgnoredField] = &[
     always("blkio_config", VerdictEffect::Helps, VerdictTopic::Capacity),
     always("cgroup_parent", VerdictEffect::Helps, VerdictTopic::Capacity),
     always("cpu_quota", VerdictEffect::Helps, VerdictTopic::Capacity),
     always("cpus", VerdictEffect::Helps, VerdictTopic::Capacity),
     always("cpuset", VerdictEffect::Helps, VerdictTopic::Capacity),
+    // `key_for_dependency` chooses among these three.
     in_context("depends_on-files", VerdictEffect::Decides, VerdictTopic::Any),
     in_context("depends_on-start", VerdictEffect::Hinders, VerdictTopic::Start),
     in_context("depends_on-success", VerdictEffect::Helps, VerdictTopic::Start),
@@ -234,6 +237,7 @@ pub(crate) fn is_field(name: &str) -> bool {
         return true;
     }
 
+    // A key with a dot is a nested field, and one with a hyphen is a name of ours.
     let ignored =
         SERVER_FIELDS.iter().map(|field| field.key).filter(|key| !key.contains(['.', '-']));
     ENFORCED.split(' ').chain(WITHOUT_EFFECT.split(' ')).chain(ignored).any(|field| field == name)
@@ -265,9 +269,11 @@ fn allows_few_processes(limit: &Value) -> bool {
 /// Whether one of the `ulimits` may be too low for Redis.
 fn has_tight_limit(ulimits: &Value) -> bool {
     map(ulimits, "").iter().any(|(name, limit)| match name.as_str() {
+        // These limits are harmless at any value.
         "core" | "memlock" | "msgqueue" | "nice" | "rtprio" | "sigpending" | "stack" => false,
         "nofile" => is_below(limit, ENOUGH_FILES),
         "nproc" => allows_few_processes(limit),
+        // Any other limit, such as `fsize`, may matter unless it is -1, which means unlimited.
         _ => soft_limit(limit) != "-1",
     })
 }
@@ -312,7 +318,9 @@ fn commands(service: &Value) -> Vec<roles::ScriptCommand> {
     roles::commands_of(&words)
 }
 
-/// Whether a service runs commands, and none of them changes the content of a file.
+/// Whether a service runs commands, and none of them changes the content of a file. An example is
+/// `chown -R 999 /data`. A call of a script is skipped if the script's own commands are in the
+/// list.
 fn only_sets_owners(service: &Value) -> bool {
     let commands = commands(service);
     !commands.is_empty()
@@ -401,6 +409,11 @@ fn holds_state(folder: &str, server: &Server) -> bool {
 
 /// Returns the key to record because a server depends on the `other` service, or `None` if that
 /// does not matter. `dependency` is the entry in the `depends_on` of the server's `service`.
+///
+/// - `depends_on-files`: `other` may write the server's data or config files on a shared volume,
+///   for example by copying a `redis.conf` there.
+/// - `depends_on-start`: it may prepare a shared volume in another way, for example with `chown`.
+/// - `depends_on-success`: it shares no writable volume, but the server waits for it to complete.
 fn key_for_dependency(
     service: &Value,
     server: &Server,
@@ -461,6 +474,7 @@ impl Project {
         for (other_name, other) in map(&self.model, "/services") {
             if other_name != name && changes_data_at_start(other, name) {
                 self.record_ignored_field(object, SETUP_BY_CLIENT, &command_line(other).into());
+                // Replace the recorded location by that of the service that makes the change.
                 object.places.insert(
                     format!("{IGNORED_PREFIX}{SETUP_BY_CLIENT}"),
                     self.place(other_name, "", ""),
@@ -471,7 +485,8 @@ impl Project {
     }
 
     fn record_ignored_networks(&self, object: &mut Object, service: &Value, server: &Server) {
-        // Compose refuses this, unless it is given another file that declares the network.
+        // Compose refuses an undeclared network, unless it is given another file that declares it.
+        // `default` needs no declaration, and an empty key comes from an unset variable.
         let has_undeclared_network = network_keys(service).any(|key| {
             !["default", ""].contains(&key) && self.model["networks"].get(key).is_none()
         });
@@ -479,6 +494,7 @@ impl Project {
             self.record_ignored_field(object, "networks-undeclared", &Value::Null);
         }
 
+        // In Docker, a server cannot reach a master with which it shares no network.
         let is_cut_off_from_master = server
             .configured_masters()
             .filter_map(|host| self.model["services"].get(host))
@@ -492,7 +508,8 @@ impl Project {
     pub(super) fn record_ignored_in_application(&self, object: &mut Object) {
         let name = object.service_name().to_owned();
         let service = &self.model["services"][&name];
-        // A container gets the capabilities of `cap_add` only together with a `cap_drop`.
+        // The conversion applies `cap_add` only if the service has a `cap_drop` too. It is then
+        // enforced, and must not be recorded as ignored.
         let has_capabilities =
             object.at(&format!("{CONTAINER_POINTER}/securityContext/capabilities")).is_some();
 
@@ -565,6 +582,7 @@ impl Object {
             let message = format!("{} of {} is ignored", field.display_name(), self.service_name());
             remarks.push((place.clone(), message));
         }
+        // Two keys of one field, such as `ulimits` and `ulimits-tight`, give the same remark.
         remarks.dedup();
         remarks
     }

@@ -2,8 +2,8 @@
 //!
 //! Each Compose service is converted to a Deployment. No field of a pod can express these settings,
 //! so they are stored next to the Deployment, under an extra key of `Object::places` (its map of
-//! source locations). A target (the environment of a run) that acts as its own kubelet enforces
-//! them.
+//! source locations). They are enforced where this program starts the containers itself, as on the
+//! local target. A real cluster cannot enforce them.
 
 use super::{
     Project, Restart, VOLUME_ANNOTATION,
@@ -25,8 +25,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The prefix of a key in `Object::places`, followed by the [`ContainerLifecycle`] as JSON. Objects
-/// that differ only in this key are still equal.
+/// The prefix of a key in `Object::places`. The rest of the key is the [`ContainerLifecycle`] as
+/// JSON. Unlike an annotation, the key does not count when two objects are compared.
 const LIFECYCLE_PREFIX: &str = "/compose-life/";
 /// The annotation that holds the [`ContainerLifecycle`] as JSON where `Object::places` is lost: in
 /// a file, a hash or a pod.
@@ -131,8 +131,8 @@ impl Project {
     /// that is not a Redis or Sentinel.
     fn effective_restart_policy(&self, name: &str, server: Option<&Server>) -> Restart {
         let service = &self.model["services"][name];
-        // A server that daemonizes exits with 0 at its start. It is retried like any other server
-        // that fails to start.
+        // With `daemonize yes`, Redis forks and its container exits with 0 at once. `Always` makes
+        // the run retry it like any other server that fails to start, despite that exit code.
         let daemonizes = server.is_some_and(|server| server.config.is_on("daemonize", false));
         if self.starts_after_reboot(name, service) || daemonizes {
             return Restart::Always;
@@ -156,8 +156,9 @@ impl Project {
 
     /// Returns the mount points of the bind mounts whose folder is missing from the project.
     fn mounts_of_missing_folders(&self, service: &Value) -> Vec<String> {
-        // A service that runs `chmod` may make such a folder writable. The run may start that
-        // service before Docker would have created the folder, so no folder is listed.
+        // The listed folders get root as their owner, so Redis may be unable to write to them. But
+        // a helper service may run `chmod 777` on such a folder. A run may start that helper before
+        // the folder exists, and Redis would then fail only here. So no folder is listed.
         if map(&self.model, "/services").values().any(runs_chmod) {
             return Vec::new();
         }

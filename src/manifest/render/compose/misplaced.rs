@@ -1,4 +1,5 @@
 //! Finds a misplaced volume: one that a service mounts for its data while Redis writes elsewhere.
+//! An example is `redis-data:/var/lib/redis` for a Redis whose data directory is `/data`.
 //!
 //! Each Compose service is converted to a Deployment. The volume gets a special name in its pod, so
 //! that reports and fixes can refer to it.
@@ -90,7 +91,8 @@ impl Project {
     }
 }
 
-/// Whether an unset variable that is used in this way may decide the `dir` of Redis.
+/// Whether an unset variable that is used in this way may decide the `dir` of Redis. It may in
+/// `--dir ${DIR}`, and also in `redis-server ${FLAGS}`, where it is the value of no option.
 fn may_set_data_dir(usage: &VariableUsage) -> bool {
     let is_in_command = ["command", "entrypoint"].contains(&usage.field.as_str());
     is_in_command && usage.option().is_none_or(|option| option == "dir")
@@ -124,8 +126,9 @@ fn is_used_for_other_files(target: &str, service: &Value, redis: &Redis) -> bool
     holds_configured_file || is_aof_folder || is_in_command
 }
 
-/// Whether a word in a path or volume name suggests files other than data. The words of the
-/// service's own name do not count.
+/// Whether a word in a path or volume name suggests files other than data, such as `logs`. The
+/// words of the service's own name do not count, so a service `redis-logs` may keep its data in a
+/// volume of that name.
 fn is_named_for_other_files(path: &str, service_name: &str) -> bool {
     words(path)
         .filter(|word| Volume::NON_DATA_WORDS.contains(word))
@@ -163,6 +166,7 @@ impl Object {
             else {
                 continue;
             };
+            // The long form is a map with a `target`. The short form is `SOURCE:TARGET:OPTIONS`.
             let Some(short_form) = entry.as_str() else {
                 return Some(Edit::set(document, &format!("{entry_pointer}/target"), path));
             };

@@ -167,7 +167,8 @@ struct Project {
 /// Loads the files of a project. Returns its manifest set, and the services that may be a Redis but
 /// cannot run. Returns `None` if the files have no services.
 ///
-/// A service without an image gets the image that `images` has for one of its ports.
+/// `images` is for a project that lies beside Kubernetes manifests, and holds their images by port.
+/// A service without an image gets the one for its port, instead of being built.
 pub(crate) fn load(
     files: &[PathBuf],
     images: &BTreeMap<u16, String>,
@@ -183,6 +184,7 @@ pub(crate) fn load(
     let unreadable_services = project.set_aside_unread(&mut remarks);
     project.choose_images_by_port(images, &mut remarks);
 
+    // `into_set` consumes the project, so keep what the last two steps need.
     let services = project.model["services"].clone();
     let name = text(&project.model, "/name").to_owned();
     let (mut set, untested) = project.into_set(remarks)?;
@@ -257,6 +259,7 @@ impl Project {
         // Find out which services are a Redis or a Sentinel, and how they are connected.
         let roles = Roles::of(&set);
         let addresses = self.addresses(&set, &roles);
+        // A variable that is taken for the host's address is reported as that assumption instead.
         if let Some(variable) = addresses.host_variable() {
             self.unset_variables.remove(variable);
         }
@@ -309,10 +312,16 @@ impl Project {
             let lacks_image = text(service, "/image").is_empty();
             let cannot_run = self.hides_redis(name, service)
                 || (lacks_image && self.cannot_be_built(name, service));
-            if cannot_run && let Some(possible_redis) = self.leave_out(name, service, set) {
-                untested.push(possible_redis);
-                continue;
+            if cannot_run {
+                if let Some(possible_redis) = self.as_untested_redis(name, service) {
+                    untested.push(possible_redis);
+                    continue;
+                }
+                let (place, reason) = self.why_it_cannot_run(name, service);
+                set.remark(place, format!("{reason}; it is left out"));
             }
+
+            // A service without an image is of no interest in a project that has no use for Redis.
             let is_irrelevant = lacks_image && !uses_redis && !self.looks_like_redis(name, service);
             if is_irrelevant {
                 continue;
@@ -334,6 +343,7 @@ impl Project {
             let deployment = &mut objects[0];
             self.describe_application(name, &service, deployment);
             set.objects.extend(objects);
+            // Remarks on the conversion of other services are dropped.
             if is_redis_service(name, &service) {
                 set.remarks.extend(remarks);
             }
@@ -345,9 +355,8 @@ impl Project {
         untested
     }
 
-    /// Reports a service whose image is unknown. Returns it as untested if it may be a Redis.
-    /// Otherwise adds a remark to the set and returns `None`.
-    fn leave_out(&self, name: &str, service: &Value, set: &mut ManifestSet) -> Option<Untested> {
+    /// Returns the location and the message for a service whose image is missing or unknown.
+    fn why_it_cannot_run(&self, name: &str, service: &Value) -> (Place, String) {
         let is_built = !service["build"].is_null();
         let place = self.place(name, if is_built { "build" } else { "image" }, "");
         let reason = if is_built {
@@ -357,21 +366,27 @@ impl Project {
         } else {
             format!("{name} has no image: name one, such as `image: redis:7`")
         };
+        (place, reason)
+    }
 
+    /// Describes a service that cannot run as untested, if it may be a Redis. Otherwise returns
+    /// `None`.
+    fn as_untested_redis(&self, name: &str, service: &Value) -> Option<Untested> {
         let has_unset_image =
             self.unset_variables_in(name).any(|(_, usage)| usage.field == "image");
-        if has_unset_image || self.looks_like_redis(name, service) {
-            return Some(Untested {
-                needs_operator: false,
-                subject: format!("service {name}"),
-                place,
-                reason,
-                fingerprint: self.fingerprint(service),
-            });
+        let may_be_redis = has_unset_image || self.looks_like_redis(name, service);
+        if !may_be_redis {
+            return None;
         }
 
-        set.remark(place, format!("{reason}; it is left out"));
-        None
+        let (place, reason) = self.why_it_cannot_run(name, service);
+        Some(Untested {
+            needs_operator: false,
+            subject: format!("service {name}"),
+            place,
+            reason,
+            fingerprint: self.fingerprint(service),
+        })
     }
 
     /// Whether the name, the command, the build or a port of a service suggests that it is a Redis.
@@ -481,6 +496,7 @@ impl Project {
         let mut settings = Vec::new();
         let mut variables = Vec::new();
         for (variable, usage) in self.unset_variables_in(name) {
+            // In `--maxmemory ${LIMIT}`, the option is `maxmemory`.
             if let Some(option) = usage.option()
                 && option != "port"
             {
@@ -550,6 +566,8 @@ impl Object {
         }
 
         let file = ComposeFile::read(&self.place.file, root).ok()?;
+        // A file may hold several YAML documents. The service is in the last one that starts at or
+        // before its line.
         let document =
             file.documents.iter().rfind(|document| document.place.line <= self.place.line)?;
         let volume_name = format!("{}-data", self.service_name());
@@ -560,6 +578,7 @@ impl Object {
 
         let mounts_pointer = pointer::join("/services", self.service_name()) + "/volumes";
         let entry = Value::from(format!("{volume_name}:{path}"));
+        // An entry that is just the path is an anonymous volume, which the named one replaces.
         let anonymous_mount = document.items_at(&mounts_pointer).find(|(_, mount)| *mount == path);
         let mount_edit = match anonymous_mount {
             Some((mount_pointer, _)) => Edit::set(document, &mount_pointer, entry),

@@ -43,6 +43,7 @@ pub(super) fn substitute(name: &str, taken: &mut HashSet<String>) -> String {
     }
 
     valid_name.truncate(MAX_LABEL_LENGTH - SUFFIX_ROOM);
+    // The cut may have left a dash at the end, which the second conversion removes.
     let mut candidate = to_kubernetes_name(&valid_name);
     let mut number = 1;
     while !taken.insert(candidate.clone()) {
@@ -72,6 +73,7 @@ fn replace_words<'t>(
 ) -> String {
     let mut output = String::with_capacity(text.len());
     for part in text.split_inclusive(is_separator) {
+        // A dot belongs to a name such as `redis.local`, but not at the end of a sentence.
         let word = part.trim_end_matches(|letter| is_separator(letter) || letter == '.');
         let punctuation = &part[word.len()..];
         let new_word = replacement(&output, word).unwrap_or(word);
@@ -82,7 +84,8 @@ fn replace_words<'t>(
 }
 
 /// Returns the words with a dash in the commands, variables and files of all services, in lower
-/// case. Substitutes and generated container names have a dash.
+/// case. Callers compare them with substitutes and with container names such as `shop-redis-1`.
+/// These have a dash, so other words are of no interest.
 pub(super) fn words_with_dash(objects: &[Object]) -> HashSet<String> {
     let mut texts = Vec::new();
     for object in objects {
@@ -145,7 +148,9 @@ impl ComposeNames {
         self.0.is_empty()
     }
 
-    /// Puts the written names back into a message that still uses the terms of Kubernetes.
+    /// Puts the written names back into a message that still uses the terms of Kubernetes. For
+    /// example, `Service redis-1` becomes `Service redis_1`. The same word elsewhere in the text
+    /// stays.
     pub(crate) fn restore(&self, text: &str) -> String {
         replace_words(text, |preceding_text, word| {
             let written_name = self.0.get(word)?;

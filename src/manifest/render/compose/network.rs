@@ -40,8 +40,9 @@ impl Project {
     /// Adds a Service for each host name, and replaces the Redis host names that Kubernetes does
     /// not allow by their substitutes.
     ///
-    /// A substitute never equals a word that the project already uses. So a host name that Docker
-    /// does not resolve has no Service either.
+    /// A substitute never equals a word that the project already uses. Suppose that a service is
+    /// named `redis_1`, and a client wrongly connects to `redis-1`. That fails in Docker, so it
+    /// must not work here because the substitute happens to be `redis-1`.
     pub(super) fn connect(&self, objects: &mut Vec<Object>) {
         let services = map(&self.model, "/services");
         let mut taken_words = words_with_dash(objects);
@@ -62,7 +63,8 @@ impl Project {
         for ((name, service), hosts) in services.iter().zip(&hosts_per_service) {
             let mut own_hosts = vec![name.as_str()];
             for host in with_aliases(service, hosts) {
-                if assigned_hosts.insert(host.to_lowercase()) {
+                let was_unassigned = assigned_hosts.insert(host.to_lowercase());
+                if was_unassigned {
                     own_hosts.push(host);
                 }
             }
@@ -73,6 +75,7 @@ impl Project {
                 objects.push(self.headless_service(name, host, &substitute));
 
                 let is_renamed = !substitute.eq_ignore_ascii_case(host);
+                // A name without a letter, such as `1`, looks like any number in a command.
                 let has_letter = host.contains(char::is_alphabetic);
                 if is_renamed && has_letter && is_redis_service(name, service) {
                     substitutes.insert(host.to_owned(), substitute);
@@ -87,7 +90,8 @@ impl Project {
     }
 
     /// Returns the names that a service has on all its networks. A container name that Compose
-    /// generates is only included if it is among the `used_words` of the project.
+    /// generates, such as `shop-redis-1`, is only included if it is among the `used_words` of the
+    /// project.
     fn host_names(&self, name: &str, service: &Value, used_words: &HashSet<String>) -> Vec<String> {
         let explicit_names = [name, text(service, "/container_name"), text(service, "/hostname")];
         let mut hosts: Vec<String> =
@@ -169,10 +173,12 @@ impl Project {
     /// Returns the host names of a service on each of its networks, by the name of the network.
     fn hosts_by_network(&self, service: &Value, hosts: &[String]) -> BTreeMap<String, Vec<String>> {
         let keys: Vec<&str> = match text(service, "/network_mode") {
+            // Without a `network_mode`, the service is on the networks that it lists.
             "" => network_keys(service).collect(),
             // Docker's default network has no DNS, so only `links` give names.
             "bridge" | "default" => return [("bridge".to_owned(), Vec::new())].into(),
             mode if mode == "none" || shares_network_stack(mode) => return BTreeMap::new(),
+            // Any other mode is the name of a network.
             network => vec![network],
         };
 
@@ -213,6 +219,7 @@ impl Project {
     /// Returns `None` if nothing does.
     fn outside_resolver(&self, service: &Value) -> Option<String> {
         match text(service, "/network_mode") {
+            // Without a `network_mode`, containers of other projects may be on one of its networks.
             "" => {
                 let is_shared = |key: &&str| self.shared_network_name(key).is_some();
                 if let Some(key) = network_keys(service).find(is_shared) {
@@ -255,6 +262,7 @@ impl Project {
             }
 
             let mode = text(service, "/network_mode");
+            // With `network_mode: service:OTHER`, both services share the interface.
             if let Some(other) = mode.strip_prefix("service:") {
                 mark(other, SHARED_LOOPBACK, self.place(name, "network_mode", ""));
             }

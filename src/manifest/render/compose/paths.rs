@@ -1,4 +1,8 @@
 //! Recognizes Compose files, and finds the files that belong to one project.
+//!
+//! Paths are relative to a [`BaseFolder`], and `path.under(root)` gives the path to open. A
+//! [`Trust`] holds that folder, and limits which files may be read. A project's `model` is its
+//! files merged into one JSON value.
 
 use super::{
     Project,
@@ -44,12 +48,13 @@ pub(crate) fn is_compose_file(path: &Path, root: &BaseFolder) -> bool {
     }
     let Ok(text) = files::read_text(path, root) else { return false };
 
+    // The values file of a Helm chart may have a key `services` too.
     let has_compose_content = is_compose(&text) && !is_values_file(path, root);
     has_compose_content || is_named_for_compose(path, &text)
 }
 
 /// Whether the name of a file, and a hint in its text, show that it is for Compose. This recognizes
-/// files that start nothing by themselves, and files in JSON.
+/// files whose content alone does not show that, such as an override file that only sets `ports`.
 pub(in crate::manifest) fn is_named_for_compose(path: &Path, text: &str) -> bool {
     let name_mentions_compose =
         path.file_name().is_some_and(|name| name.to_string_lossy().contains("compose"));
@@ -58,6 +63,8 @@ pub(in crate::manifest) fn is_named_for_compose(path: &Path, text: &str) -> bool
         return true;
     }
 
+    // This also accepts JSON, in which no line starts with `services:`. A file with `apiVersion` is
+    // a Kubernetes manifest.
     has_default_name(path) && text.contains("services") && !text.contains("apiVersion")
 }
 
@@ -91,7 +98,8 @@ pub(crate) fn files_of(path: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     paths.iter().map(|file| files::normalize_path(file)).collect()
 }
 
-/// Returns the file that `file` overrides by default, or `None` if it is not an override file.
+/// Returns the file that `file` overrides by default: `compose.yaml` for `compose.override.yaml`.
+/// Returns `None` if `file` is not an override file.
 fn overridden_by(file: &Path, root: &BaseFolder) -> Option<PathBuf> {
     DEFAULT_NAMES
         .iter()
@@ -122,6 +130,8 @@ impl ServiceNames {
             .map(|(name, _)| name.clone())
             .collect();
         let includes = file.documents.iter().any(|document| document.at("/include").is_some());
+        // With `include`, an incomplete service may be completed by an included file. So it does
+        // not show that a base file is needed.
         let changed = if includes {
             BTreeSet::new()
         } else {
@@ -137,8 +147,8 @@ fn is_complete_definition(service: &Value) -> bool {
     ["image", "build", "extends", "provider"].iter().any(|field| !service[field].is_null())
 }
 
-/// Whether `file` only changes services of `base` and publishes no port, so that it is of no use
-/// alone.
+/// Whether `file` has only services that `base` has too, and publishes no port. Such a file is
+/// taken for a variant of `base`, and not for a project of its own.
 pub(in crate::manifest) fn only_changes(file: &Path, base: &Path, root: &BaseFolder) -> bool {
     let (Ok(file), Ok(base)) = (ComposeFile::read(file, root), ComposeFile::read(base, root))
     else {
@@ -179,8 +189,8 @@ pub(in crate::manifest) fn has_redis_image(paths: &[PathBuf], trust: &Trust) -> 
     })
 }
 
-/// Returns the relative paths that the services of a file mount, except those that contain the file
-/// itself.
+/// Returns the relative paths that the services of a file mount. A path that contains the Compose
+/// file itself, as the source of `.:/app` does, is left out.
 pub(in crate::manifest) fn mounted_folders(file: &Path, trust: &Trust) -> Vec<PathBuf> {
     let folder = file.with_file_name("");
     let Ok(Resolved { project, .. }) = resolve(&[file.to_owned()], &folder, trust) else {
@@ -213,7 +223,7 @@ pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet
         }
     }
 
-    // A mounted folder contributes the files directly inside it.
+    // A mounted path is a file, or a folder that contributes the files directly inside it.
     for mounted in mounted_sources(&project) {
         let mut candidates = trust.root().entries(&mounted).unwrap_or_default();
         candidates.push(mounted);

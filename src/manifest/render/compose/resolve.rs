@@ -1,12 +1,12 @@
-//! Merges the files of a project into one model, as `docker compose config` does. Variables and env
-//! files that a checkout lacks are replaced by stand-in values.
+//! Merges the files of a project into one JSON value, the *model*, as `docker compose config` does.
 //!
-//! Each document goes through Compose's steps in Compose's order: variables, long forms, `include`,
-//! `extends`, merging.
+//! Each document goes through Compose's steps in Compose's order. Its variables are filled in, and
+//! its fields are rewritten in their long forms. Then `include` and `extends` are resolved, and the
+//! result is merged over the earlier documents.
 //!
-//! A stand-in is a made-up value, and a sample is a file such as `.env.example`. A part is the
-//! top-level project or one that it includes. The `Guard` refuses cycles of `include` and
-//! `extends`, and input that expands beyond a size budget. `Trust` limits which files may be read.
+//! A checkout often lacks the `.env` file. Unset variables then get *stand-ins*, which are made-up
+//! values, or the values in a *sample* such as `.env.example`. [`Trust`] limits which files may be
+//! read.
 
 use super::{
     Project, Remarks, canonical,
@@ -50,7 +50,7 @@ pub(super) struct Resolved {
     pub(super) files: BTreeSet<PathBuf>,
 }
 
-/// The inputs of the top-level project, or of a project that it includes.
+/// The inputs of one *part*. A part is the top-level project, or a project that it includes.
 #[derive(PartialEq, Eq, Hash)]
 struct ProjectPart {
     files: Vec<PathBuf>,
@@ -64,7 +64,8 @@ struct ProjectPart {
 struct ExpandedDocument {
     file: PathBuf,
     content: Value,
-    /// The fields with `!reset` or `!override`.
+    /// Marks the fields that had the tag `!reset` or `!override`. Such a field is removed from the
+    /// earlier definition before the two are merged.
     tags: Value,
 }
 
@@ -100,6 +101,9 @@ struct Resolver {
     parsed_files: HashMap<PathBuf, Arc<ComposeFile>>,
     /// The model of each included project, so that it is resolved only once.
     included_models: HashMap<ProjectPart, Value>,
+    /// Refuses input that expands beyond a size budget. The `guard` parameters of the methods share
+    /// that budget. They also know the chain of `include` and `extends` that led to the current
+    /// file, and so refuse cycles.
     guard: Guard,
 }
 
@@ -109,32 +113,36 @@ pub(super) fn resolve(
     folder: &Path,
     trust: &Trust,
 ) -> Result<Resolved, ManifestError> {
-    // The first pass finds the unset variables, because a stand-in depends on every use of its
-    // variable.
+    // A stand-in must fit every use of its variable. So a first pass only finds the unset variables
+    // and their uses. If there are any, a second pass reads the files again with the stand-ins.
     let mut resolver = Resolver::new(trust).read(paths, folder)?;
-    let mut unset = std::mem::take(&mut resolver.project.unset_variables);
+    let mut unset_variables = std::mem::take(&mut resolver.project.unset_variables);
     let mut remarks = Remarks::new();
     let mut files = BTreeSet::new();
 
-    if let Some(first_unset) = unset.keys().next() {
+    if let Some(first_unset) = unset_variables.keys().next() {
         let samples = resolver.read_samples()?;
-        let stand_ins = unset
+        let stand_ins = unset_variables
             .iter()
             .map(|(name, usages)| (name.clone(), unset::stand_in(name, usages, samples.get(name))))
             .collect();
 
-        let names: Vec<&str> = unset.keys().map(String::as_str).collect();
+        let names: Vec<&str> = unset_variables.keys().map(String::as_str).collect();
         let place = resolver.project.source_map.place_of_variable(first_unset);
         remarks.push((place, stand_in_message(&names, trust)));
 
         // A variable that has a value in a sample no longer counts as unset.
-        unset.retain(|name, _| samples.get(name).is_none_or(String::is_empty));
+        unset_variables.retain(|name, _| samples.get(name).is_none_or(String::is_empty));
 
+        // Keep the env files and samples that the first pass has read, before it is replaced.
         files = resolver.environment.files;
         let second_pass =
             Resolver { stand_ins, parsed_files: resolver.parsed_files, ..Resolver::new(trust) };
         resolver = second_pass.read(paths, folder)?;
-        unset.append(&mut resolver.project.unset_variables);
+
+        // The second pass may find more unset variables, for example in an included file whose path
+        // has a variable.
+        unset_variables.append(&mut resolver.project.unset_variables);
     }
 
     resolver.read_service_env_files()?;
@@ -142,7 +150,7 @@ pub(super) fn resolve(
 
     remarks.extend(resolver.environment.remarks());
     files.extend(resolver.parsed_files.into_keys().chain(resolver.environment.files));
-    Ok(Resolved { project: Project { unset_variables: unset, ..resolver.project }, remarks, files })
+    Ok(Resolved { project: Project { unset_variables, ..resolver.project }, remarks, files })
 }
 
 fn stand_in_message(unset_names: &[&str], trust: &Trust) -> String {
@@ -167,6 +175,8 @@ fn clone_within_budget(
     place: &Place,
     guard: &Guard,
 ) -> Result<Value, ManifestError> {
+    // With the empty pointer, `map`, `list` and `text` return the value itself if it has that type,
+    // and an empty one otherwise.
     let mut pending = vec![value];
     while let Some(next) = pending.pop() {
         let key_bytes: usize = map(next, "").keys().map(String::len).sum();
@@ -223,13 +233,16 @@ impl Resolver {
         self.project.model = self.resolve_part(&top_level, &self.guard.clone())?;
         self.project.model["name"] = name.into();
 
+        // The model holds records of the unset variables. `take_usages` removes them, so it must
+        // come after `incomplete_environments`, which reads them.
         self.project.incomplete_environments = unset::incomplete_environments(&self.project.model);
         self.project.unset_variables = unset::take_usages(&mut self.project.model);
         self.project.unset_variables.retain(|name, _| !self.stand_ins.contains_key(name));
         Ok(self)
     }
 
-    /// Returns a parsed file, from the cache if possible.
+    /// Returns a parsed file, from the cache if possible. The first time in each pass, it also
+    /// registers the file for its variables and its locations.
     fn parse(&mut self, path: &Path) -> Result<Arc<ComposeFile>, ManifestError> {
         let file = match self.parsed_files.remove(path) {
             Some(file) => file,
@@ -238,6 +251,8 @@ impl Resolver {
 
         // The cache outlives a pass, so it does not show whether this pass has seen the file.
         if self.guard.is_first_visit(("parsed", path)) {
+            // Untrusted manifests see only those variables of this process that the trusted version
+            // names. This file may name more of them, so they are read again.
             self.project.trust.note_compose_variables(&file.text);
             self.environment.read_process();
             self.project.source_map.files.push(Arc::clone(&file));
@@ -260,6 +275,7 @@ impl Resolver {
     /// The sources are, in this order: `COMPOSE_PROJECT_NAME`, the `name` of `named_document`, the
     /// sample of a missing `.env`, and the folder.
     fn choose_name(&mut self, named_document: Option<&Object>) -> Result<String, ManifestError> {
+        // The name may contain variables, which can only be filled in as part of a document.
         let mut field = json!({ "name": named_document.map(|document| &document.json["name"]) });
         self.filler(&self.variables).fill(&mut field);
 
@@ -271,7 +287,8 @@ impl Resolver {
             return Ok(name);
         }
 
-        if self.environment.files.is_empty() {
+        let is_env_file_missing = self.environment.files.is_empty();
+        if is_env_file_missing {
             let in_sample = self.read_samples()?.remove(PROJECT_NAME).unwrap_or_default();
             if let Some(name) = usable_project_name(&in_sample) {
                 return Ok(name);
@@ -309,6 +326,8 @@ impl Resolver {
             }
         }
 
+        // A `build` without a `context` uses the folder of its own part, which for an included
+        // project is not the top-level folder.
         let default_context = json!(format!("./{}", self.relative_path(&part.folder).display()));
         visit(&mut model, "services/*/build", &mut |build| {
             if build["context"].is_null() {
@@ -405,10 +424,12 @@ impl Resolver {
 
         let model = self.resolve_included_files(entry, files, outer, place, guard)?;
 
-        // An unavailable file may change any service of the included project.
+        // One entry may list several files, such as a base and an override. If one is unavailable,
+        // it might have changed any service of the others. If all are, the whole project is unread.
         if let Some(reason) = problems.first() {
             if model.is_null() {
-                self.mark_unread(None, place, reason);
+                let whole_project = None;
+                self.mark_unread(whole_project, place, reason);
             }
             for name in map(&model, "/services").keys() {
                 self.mark_unread(Some(name.as_str()), place, reason);
@@ -457,12 +478,14 @@ impl Resolver {
     ) -> Result<ComposeVariables, ManifestError> {
         let mut env_files: Vec<PathBuf> =
             list(entry, "/env_file").iter().map(|path| self.project.path(text(path, ""))).collect();
+        // The files that the entry names are required. The default `.env` is optional.
         let named_at = if env_files.is_empty() { None } else { Some(place) };
         if env_files.is_empty() {
             env_files.push(folder.join(".env"));
         }
 
-        // Each included project gets a copy of the outer variables.
+        // Each included project gets a copy of the outer variables, which counts against the
+        // budget.
         let copied_bytes = outer
             .iter()
             .map(|(name, value)| name.len() + value.len() + size_of::<[String; 2]>())
@@ -528,6 +551,7 @@ impl Resolver {
             return Ok(service);
         }
 
+        // The base service is in the same document, unless `extends` names a file.
         let mut other_document = None;
         if let Some(reference) = extends["file"].as_str() {
             match self.locate(reference, &extending.place)? {
@@ -566,6 +590,7 @@ impl Resolver {
         extending: &ExtendingService<'_>,
     ) -> Result<Value, ManifestError> {
         let reason = format!("{} has no service {name}: correct the name", document.file.display());
+        // An entry without a service stands for an included project that could not be read at all.
         let may_be_included = self.project.unread.iter().any(|unread| unread.service.is_none());
         self.mark_unread(Some(extending.name), &extending.place, &reason);
 
@@ -606,10 +631,10 @@ impl Resolver {
     /// Merges the `env_file` of each service into its `environment`. These files see the variables
     /// of the top-level project, even for an included service.
     fn read_service_env_files(&mut self) -> Result<(), ManifestError> {
-        let Project { model, source_map: written, folder, .. } = &mut self.project;
+        let Project { model, source_map, folder, .. } = &mut self.project;
         for (name, service) in entries_mut(model, "services") {
             if service.get("env_file").is_some_and(Value::is_array) {
-                let place = written.place(&format!("/services/{name}/env_file"), "");
+                let place = source_map.place(&format!("/services/{name}/env_file"), "");
                 service["environment"] = self.environment.service_environment(
                     service,
                     folder,

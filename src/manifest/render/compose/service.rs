@@ -107,6 +107,7 @@ impl<'p> ServiceConverter<'p> {
             "image",
         );
         converter.add_environment();
+        // Compose's `entrypoint` is Kubernetes' `command`, and Compose's `command` is `args`.
         converter.set_command("entrypoint", "command");
         converter.set_command("command", "args");
         converter.set_process_options();
@@ -148,7 +149,7 @@ impl<'p> ServiceConverter<'p> {
         }
     }
 
-    /// Splits `field` of the service into words, and stores them in `container_field`.
+    /// Splits the Compose `field` of the service into words, and stores them in `container_field`.
     fn set_command(&mut self, field: &str, container_field: &str) {
         if self.service[field].is_null() {
             return;
@@ -157,6 +158,8 @@ impl<'p> ServiceConverter<'p> {
             return;
         };
 
+        // No shell runs the command. Of `redis-server && echo done`, Compose keeps only the words
+        // before `&&`.
         if let Some(operator) = cut_at {
             let message = format!(
                 "Docker Compose drops `{field}` of {} from `{operator}` on: quote it, or use \
@@ -196,6 +199,7 @@ impl<'p> ServiceConverter<'p> {
         let user = scalar(&self.service["user"]);
         let mut parts = user.split(':');
         let Some(uid) = parts.next().and_then(user_id) else {
+            // A name such as `app` is defined only in the image's `/etc/passwd`.
             if has(self.service, "/user") {
                 let message = format!(
                     "the user {user} of {} is known to its image alone: give its number",
@@ -217,7 +221,7 @@ impl<'p> ServiceConverter<'p> {
     }
 
     fn set_memory_limit(&mut self) {
-        // An invalid size is skipped here.
+        // An invalid size sets no limit. The validation of the service reports it.
         if let Some((field, Some(limit))) = memory_limit(self.service) {
             let resources = json!({ "limits": { "memory": limit } });
             self.set_from_field(&format!("{CONTAINER_POINTER}/resources"), resources, field);
@@ -227,7 +231,8 @@ impl<'p> ServiceConverter<'p> {
     /// Converts `healthcheck` into a readiness probe.
     ///
     /// The probe runs each second, so that a scenario does not wait long for the first result. It
-    /// takes as long to give up as the health check does.
+    /// takes as long to give up as the health check does: 3 retries at an interval of 30 s become a
+    /// `failureThreshold` of 90.
     fn set_readiness_probe(&mut self) {
         let check = &self.service["healthcheck"];
         let command = health_check_command(check);
@@ -334,6 +339,7 @@ pub(super) fn memory_limit(service: &Value) -> Option<(&'static str, Option<Stri
         let (number, unit) = size.split_at(unit_start.unwrap_or(size.len()));
         let number = number.parse::<f64>().ok();
 
+        // A text that is no number, such as `lots`, is meant as a limit, although an invalid one.
         let is_limit = !size.is_empty() && number.is_none_or(|number| number > 0.0);
         if is_limit {
             let quantity = match (number, quantity_suffix(unit)) {
@@ -358,7 +364,8 @@ fn quantity_suffix(unit: &str) -> Option<String> {
     }
 }
 
-/// Escapes `$(` and `$$`, which Kubernetes would expand and Docker does not.
+/// Escapes `$(` and `$$`, which Kubernetes would expand and Docker does not. For example,
+/// `$(hostname)` becomes `$$(hostname)`.
 fn escape_references(text: &str) -> String {
     let mut escaped = String::new();
     for letter in text.chars() {

@@ -108,20 +108,23 @@ impl ComposeSourceMap {
             }
         }
 
+        // Try the field, then each of its parents, and at last the resource itself.
         let mut candidate = Some(field.trim_end_matches('/'));
-        while let Some(field) = candidate {
+        while let Some(field_or_parent) = candidate {
             for definition in definitions.iter().rev() {
-                if let Some(place) = definition.place_of_field(field) {
+                if let Some(place) = definition.place_of_field(field_or_parent) {
                     return place;
                 }
             }
-            candidate = pointer::parent(field);
+            candidate = pointer::parent(field_or_parent);
         }
         Place::default()
     }
 
     /// Returns the location of the first use of a variable.
     pub(super) fn place_of_variable(&self, name: &str) -> Place {
+        // Look for `${NAME`, then for `$NAME`, and then for the bare name, as in an `environment`
+        // entry without a value.
         for spelling in [format!("${{{name}"), format!("${name}"), name.to_owned()] {
             if let Some(place) = self.files.iter().find_map(|file| file.place_of_text(&spelling)) {
                 return place;
@@ -143,8 +146,10 @@ impl ResourceDefinition {
         self.document.places.get(&format!("{}{field}", self.pointer)).cloned()
     }
 
-    /// Returns the location of an entry of a field, which may have the tag `!override`.
+    /// Returns the location of an entry of a field.
     fn place_of_entry(&self, field: &str, wanted: &str) -> Option<Place> {
+        // The YAML reader turns `ports: !override [...]` into a map with the single key
+        // `!override`. The entries of such a field are one level deeper.
         for tag in ["", "/!override"] {
             let field_pointer = format!("{}{field}{tag}", self.pointer);
             let entry_pointer = pointer_to_entry(&self.document, &field_pointer, wanted);

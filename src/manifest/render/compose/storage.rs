@@ -32,8 +32,9 @@ use std::{
 /// The JSON pointer to the mounts of a Deployment's only container.
 pub(super) const MOUNTS_POINTER: &str = "/spec/template/spec/containers/0/volumeMounts";
 
-/// The prefix of a key in `Object::places`. It is followed by the path of a bind-mounted file of
-/// which the container gets a copy.
+/// Marks a bind-mounted file of which the container gets a copy. The mark is a key in
+/// `Object::places` that consists of this prefix and the file's path in the container. Unlike the
+/// other keys there, it points to no field of the object. [`Object::copied_files`] reads the marks.
 pub(super) const COPIED_FILE: &str = "/copied-file/";
 /// Files of the host that only set the time zone.
 const TIME_ZONE_FILES: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
@@ -55,6 +56,7 @@ impl<'e> MountSource<'e> {
     fn from_entry(entry: &'e Value) -> Self {
         match (text(entry, "/type"), text(entry, "/source")) {
             ("tmpfs", _) => Self::Tmpfs,
+            // The content of an image and a Windows named pipe are replaced by an empty volume.
             ("image" | "npipe", _) | (_, "") => Self::Anonymous,
             ("bind", path) => Self::Bind(path),
             (_, key) => Self::Named(key),
@@ -122,7 +124,8 @@ impl MountedContent {
         if let Some(first) = paths.first() {
             let metadata = fs::metadata(first.under(root)).map_err(unreadable)?;
             mode |= metadata.permissions().mode() & PERMISSION_BITS;
-            if first == path {
+            let is_single_file = first == path;
+            if is_single_file {
                 single_key = Some(config_map_key(first));
             }
         }
@@ -240,6 +243,7 @@ pub(super) fn new_claim(name: &str, place: &Place) -> Object {
 /// Whether a bind-mounted path becomes a claim, because it is a folder for data or a folder whose
 /// files cannot be copied.
 fn needs_claim(path: &Path, root: &BaseFolder) -> bool {
+    // This fails for a path that cannot be listed, such as a single file.
     let Ok(is_for_data) = is_data_folder(path, root) else { return false };
     is_for_data || (path.under(root).is_dir() && MountedContent::read(path, root).is_err())
 }
@@ -279,7 +283,8 @@ impl ServiceConverter<'_> {
     /// Mounts one entry of `volumes`.
     fn mount_volume(&mut self, entry: &Value) {
         let source = MountSource::from_entry(entry);
-        // These folders need no volume: `life.rs` records that they are emptied at each start.
+        // A folder in memory needs no volume, because it is emptied at each start of the container.
+        // `life.rs` records that in the Deployment.
         if source.is_in_memory(&self.project.model) {
             return;
         }
@@ -301,6 +306,7 @@ impl ServiceConverter<'_> {
             MountSource::Bind(host_path) if !TIME_ZONE_FILES.contains(&path) => {
                 self.mount_host_path(host_path, &target);
             }
+            // The time zone is not mounted, and a tmpfs was handled above.
             MountSource::Bind(_) | MountSource::Tmpfs => {}
         }
     }
@@ -321,10 +327,12 @@ impl ServiceConverter<'_> {
     fn mount_host_path(&mut self, host_path: &str, target: &MountTarget<'_>) {
         let project = self.project;
         let path = project.path(host_path);
-        // The name must be the same in every copy of the project.
+        // The claim is named after the path within the project. Two checkouts, such as those of the
+        // old and the new version, then use the same claim.
         let path_in_project =
             path.strip_prefix(&project.folder).unwrap_or(&path).display().to_string();
 
+        // Untrusted manifests may not mount a path outside their repository, such as `/etc`.
         let is_refused = !project.trust.admits_path(&path);
         if is_refused {
             let refusal = project.trust.refuse_path(&path);
@@ -338,7 +346,7 @@ impl ServiceConverter<'_> {
             return;
         }
 
-        // No ConfigMap is added if the files cannot be read.
+        // `mount_files` appends the ConfigMap at this index, unless the files cannot be read.
         let config_map_index = self.mounted_objects.len();
         self.mount_files(FileStore::ConfigMap, &path, target);
         if let Some(config_map) = self.mounted_objects.get_mut(config_map_index) {
@@ -363,10 +371,12 @@ impl ServiceConverter<'_> {
             self.mount_files(store, &path, &target);
         } else if let Some(inline_text) = definition["content"].as_str() {
             let place = project.source_map.place(&format!("/{field}/{name}/content"), "");
+            // Column 0 means that the column is unknown.
             let content =
                 MountedContent::from_text(name, inline_text, Place { column: 0, ..place });
             self.mount_content(store, content, &target);
         } else if store == FileStore::Secret {
+            // A checkout often lacks its secret files, so a made-up password takes their place.
             let content = MountedContent::from_text(name, STAND_IN_PASSWORD, target.place.clone());
             self.mount_content(store, content, &target);
             let message = format!("a stand-in replaces the secret {name}, which is in no file");
@@ -419,6 +429,7 @@ impl ServiceConverter<'_> {
         };
 
         // A Sentinel saves its state in its config file, and does not start if it cannot write it.
+        // A file from a ConfigMap is always read-only, so the Sentinel gets a copy.
         if !target.is_read_only && self.service["command"].to_string().contains("sentinel") {
             self.mount_writable_copy(volume, &key, target);
             return;

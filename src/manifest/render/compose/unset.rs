@@ -44,13 +44,15 @@ const HARMLESS_OPTIONS: [(&str, &str); 9] = [
 /// The key under which a service or a document records its uses of unset variables, by field.
 /// The records are part of the JSON, so they follow the service through `extends` and merging.
 ///
-/// Each record is an array with the three positions below.
+/// Each record is an array with the three positions below. For `command: redis-server --port
+/// ${PORT}`, it begins with `"PORT"` and `"redis-server --port "`.
 pub(super) const USAGES_KEY: &str = "!unset";
 /// The name of the variable.
 const RECORD_NAME: usize = 0;
 /// The text before the variable.
 const RECORD_BEFORE: usize = 1;
-/// The whole value after interpolation. It is only there if the variable got no stand-in.
+/// The whole string after interpolation, such as `redis://:6379` for `redis://${HOST}:6379`. It is
+/// only there if the variable got no stand-in, and so left a gap in the string.
 const RECORD_INCOMPLETE_VALUE: usize = 2;
 
 /// A record keeps at most this many bytes of the text before a variable.
@@ -93,6 +95,7 @@ impl VariableUsage {
             return harmless_default(option);
         }
 
+        // This is the part of the variable's word that precedes it: `redis:` for `redis:${TAG}`.
         let start_of_word = self.text_before.rsplit(' ').next().unwrap_or_default();
         let name = name.to_lowercase();
         match self.field.as_str() {
@@ -100,7 +103,9 @@ impl VariableUsage {
             "image" if start_of_word.ends_with(':') => Some("7"),
             "image" if name.contains("registry") => Some("docker.io"),
             "ports" | "expose" if name.contains("port") => Some("6379"),
+            // Any other variable in `ports` is taken for the host's address: `${BIND}:6379:6379`.
             "ports" => Some("127.0.0.1"),
+            // The variable begins the source of a mount: `${DATA_DIR}:/data`.
             "volumes" if start_of_word.is_empty() => Some("./stand-in"),
             "container_name" | "hostname" => Some("stand-in"),
             _ if name.ends_with("port") => Some("6379"),
@@ -167,6 +172,8 @@ impl VariableFiller<'_> {
 
         let mut records_by_field = Map::new();
         for (field, value) in &mut *fields {
+            // `fill` handles each service separately. A field `x-…` is an extension, which has no
+            // effect by itself.
             if field != "services" && !field.starts_with("x-") {
                 let records = self.fill_field(field, value);
                 records_by_field.insert(field.clone(), Value::Array(records));
@@ -203,8 +210,8 @@ impl VariableFiller<'_> {
         let filled =
             interpolate(template, &self.variables, &mut on_unset, self.guard).unwrap_or_default();
 
-        // The first new record without a stand-in also gets the value, at
-        // `RECORD_INCOMPLETE_VALUE`.
+        // If a variable got no stand-in, the string has a gap. Append the string to that variable's
+        // record, at `RECORD_INCOMPLETE_VALUE`. One such record per string is enough.
         let incomplete = records[first_new..].iter_mut().find(|record| self.lacks_stand_in(record));
         if let Some(Value::Array(record)) = incomplete {
             record.push(filled.as_str().into());
@@ -216,8 +223,8 @@ impl VariableFiller<'_> {
         record[RECORD_NAME].as_str().is_some_and(|name| !self.stand_ins.contains_key(name))
     }
 
-    /// Gives values to the `environment` entries, configs and secrets that only name a variable.
-    /// The fields must be in their long forms.
+    /// Gives values to the `environment` entries, configs and secrets that only name a variable,
+    /// such as `environment: [REDIS_PASSWORD]`. The fields must be in their long forms.
     pub(super) fn inherit_named_variables(&self, document: &mut Value) {
         for (_, service) in entries_mut(document, "services") {
             if service["environment"].is_object() {
@@ -245,6 +252,7 @@ impl VariableFiller<'_> {
             *value = json!(self.value_of(name));
             if value.is_null() && is_password(name) {
                 *value = self.stand_ins.get(name).cloned().unwrap_or_default().into();
+                // No text precedes the variable, and the entry is incomplete if it stays empty.
                 records.push(json!([name, "", format!("{name}=")]));
             }
         }
@@ -262,6 +270,7 @@ impl VariableFiller<'_> {
 /// Returns the end of the text before a variable. If the variable begins its string, that text is
 /// the previous string of the field, as in `["--port", "${PORT}"]`.
 fn text_before_variable<'t>(field: &str, before: &'t str, previous: &'t str) -> &'t str {
+    // In `volumes`, the previous string is another mount, which says nothing about this one.
     let before = if before.is_empty() && field != "volumes" { previous } else { before };
     let start = before.ceil_char_boundary(before.len().saturating_sub(MAX_BYTES_BEFORE));
     &before[start..]
@@ -302,7 +311,9 @@ pub(super) fn take_usages(model: &mut Value) -> BTreeMap<String, Vec<VariableUsa
     for (name, service) in entries_mut(model, "services") {
         take_usages_from(name, service, &mut by_variable);
     }
-    take_usages_from("", model, &mut by_variable);
+    // The top-level sections, such as `volumes`, have records that belong to no service.
+    let no_service = "";
+    take_usages_from(no_service, model, &mut by_variable);
     by_variable
 }
 
@@ -317,12 +328,16 @@ fn take_usages_from(
     let concerns_redis = service.is_empty() || is_redis_service(service, owner);
 
     for (field, records) in map(&records_by_field, "") {
-        if owner.get(field).is_none() && field != "extends" {
+        // A later file may have removed the field with `!reset`, and then its variables are unused.
+        // `extends` is gone too, but only because it has been resolved.
+        let was_removed = owner.get(field).is_none() && field != "extends";
+        if was_removed {
             continue;
         }
         for record in list(records, "") {
             let name = record[RECORD_NAME].as_str().unwrap_or_default();
             let before = record[RECORD_BEFORE].as_str().unwrap_or_default();
+            // With `image: ${REDIS_IMAGE}`, only the variable's name shows that this is a Redis.
             let may_be_redis_image = field == "image" && mentions_redis(name);
             if concerns_redis || may_be_redis_image {
                 by_variable.entry(name.into()).or_default().push(VariableUsage {

@@ -49,6 +49,7 @@ pub(super) fn write(
         Kustomization::read_all_from(target, build.edited.as_ref(), BaseFolder::CURRENT)
             .map_err(io::Error::other)?;
 
+    // Copy all files first, so that no copy overwrites a kustomization that is edited below.
     for kustomization in &kustomizations {
         for file in files_to_copy(kustomization, &build.trust)? {
             mirror.write(&file, fs::read(&file)?)?;
@@ -58,10 +59,12 @@ pub(super) fn write(
     for mut kustomization in kustomizations {
         secrets::remove_missing_files(&mut kustomization);
         let Kustomization { folder, mut object, .. } = kustomization;
+        // Flux lets a kustomization read files outside its folder.
         if build.is_unrestricted {
             mirror.move_outside_files_in(&mut object.json, &folder, &build.trust)?;
         }
 
+        // Replace `helmCharts` and `helmGlobals` with a file of the objects that Helm has rendered.
         if let Some(rendered) = charts.get(&folder) {
             if let Some(fields) = object.json.as_object_mut() {
                 fields.retain(|field, _| !field.starts_with("helm"));
@@ -70,6 +73,8 @@ pub(super) fn write(
             let yaml = rendered.to_yaml().map_err(io::Error::other)?;
             mirror.write(&folder.join(RENDERED_CHARTS), yaml)?;
         }
+        // Make kustomize annotate each object with its source file. Only the outermost
+        // kustomization can ask for that.
         if folder == target {
             append(&mut object.json, "/buildMetadata", "originAnnotations");
         }
@@ -93,6 +98,7 @@ fn files_to_copy(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec
     let Kustomization { folder, object, .. } = kustomization;
     let mut paths = kustomization.references();
 
+    // A plugin's configuration may name any file, so a whole folder is copied for it.
     let plugins = PLUGIN_FIELDS.iter().flat_map(|field| list(&object.json, field));
     for plugin in plugins.filter_map(Value::as_str) {
         let plugin_path = files::normalize_path(&folder.join(plugin));
@@ -110,9 +116,9 @@ fn files_to_copy(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec
 
 /// Whether kustomize may read a file for the kustomization in `folder`.
 ///
-/// Outside the folder only manifests count. Kustomize reads no other file there, unless
-/// `move_outside_files_in` copies it into the folder. And any word of a kustomization may happen to
-/// be the path of an unrelated file.
+/// Outside the folder, only manifests count. Kustomize reads no other file there, and
+/// `move_outside_files_in` makes its own copies. Other files are left out because any string of a
+/// kustomization is tried as a path: a mount path such as `/etc/hosts` must not cause a copy.
 fn may_be_read(file: &Path, folder: &Path, trust: &Trust) -> bool {
     if file.starts_with(folder) {
         trust.admits_path(file)
@@ -141,8 +147,11 @@ impl Mirror<'_> {
     }
 
     /// Copies the files that a kustomization names outside its folder into that folder, and
-    /// rewrites their paths in `value`. Kustomize keeps its load restriction, so it reads nothing
-    /// else.
+    /// rewrites their paths in `value`. For example, `../redis.conf` becomes
+    /// `.parent-folder/redis.conf`.
+    ///
+    /// Kustomize can then keep its rule against reading files outside the folder, so it reads only
+    /// those that `trust` admits.
     fn move_outside_files_in(
         &self,
         value: &mut Value,
@@ -157,6 +166,7 @@ impl Mirror<'_> {
             }
             Value::Object(fields) => {
                 for (key, field) in fields {
+                    // A literal such as `dir=../data` is a value, even if it looks like a path.
                     if key != "literals" {
                         self.move_outside_files_in(field, folder, trust)?;
                     }

@@ -96,8 +96,9 @@ impl KustomizeBuild {
             manifest_set.remark(Place::of_file(files::normalize_path(&file)), warning.clone());
         }
 
-        // Lines of kustomize's output mean nothing to the user. The kustomization file stands for
-        // them until the origin is found.
+        // The user never sees kustomize's output, so its line numbers would mean nothing. Errors
+        // and remarks therefore point to the kustomization file as a whole. Objects get their real
+        // locations at the end.
         manifest_set.add_file_text(&output.text, &file).map_err(|error| match error {
             ManifestError::NotYaml { words: message, .. }
             | ManifestError::NotAnObject { words: message, .. } => {
@@ -108,6 +109,8 @@ impl KustomizeBuild {
         for (place, _) in &mut manifest_set.remarks {
             *place = Place::of_file(&*place.file);
         }
+        // An object that was generated without one of its files lacks a key, which would look like
+        // a mistake in the manifests.
         if self.lacks_secrets {
             manifest_set.objects.retain(|object| !secrets::is_incomplete(object));
         }
@@ -143,6 +146,8 @@ pub(in crate::manifest) async fn render(
         .map_err(|cause| ManifestError::Unreadable { path: folder.to_owned(), cause })?;
     let wrapper = WrapperKustomization::around(&target).map_err(temp_dir_error)?;
 
+    // If the user's files cannot be built as they are, an edited copy is built. The wrapper then
+    // serves only as the temporary folder that holds the copy.
     let needs_edits = !charts.is_empty() || build.lacks_secrets || build.edited.is_some();
     let needs_outside_files =
         || build.is_unrestricted && kustomizations.iter().any(copy::reads_outside);
@@ -240,7 +245,8 @@ fn remedy_outside_manifests(message: &str) -> Option<&'static str> {
 fn missing_file(message: &str) -> Option<&Path> {
     let (_, rest) = message.rsplit_once("evalsymlink failure on '")?;
     let name = rest.split('\'').next()?;
-    // Kustomize takes an inline patch that is not valid YAML for the name of a file.
+    // If an inline patch is not valid YAML, kustomize tries its text as a file name, and reports
+    // that file as missing.
     if name.contains(['\n', ':']) {
         return None;
     }
@@ -276,6 +282,8 @@ impl KustomizeProgram {
             return self.run(folder, trust).await;
         };
 
+        // `request_if_reachable` takes one error as text, so both kinds of error are merged into
+        // it.
         let request = async { self.run(folder, trust).await.map_err(|error| error.to_string())? };
         match hosts::request_if_reachable(url, request).await {
             Ok(output) => Ok(Ok(output)),
@@ -305,13 +313,15 @@ struct WrapperKustomization {
 impl WrapperKustomization {
     fn around(target: &Path) -> io::Result<Self> {
         let temp_dir = std::env::temp_dir().canonicalize()?;
-        // A process id is not unique across PID namespaces. The hasher's keys are random.
+        // The name is random, because a process id is not unique across containers that share this
+        // folder. A new hasher has random keys, so its result serves as a random number.
         let random = RandomState::new().build_hasher().finish();
         let folder = temp_dir.join(format!("redis-conformance-kustomize-{random:016x}"));
         std::fs::DirBuilder::new().mode(0o700).create(&folder)?;
         let wrapper = Self { folder };
 
-        // Only the outermost kustomization's buildMetadata counts, so the user's own is passed on.
+        // Kustomize uses only the `buildMetadata` of the outermost kustomization, which is now the
+        // wrapper. So the user's option `managedByLabel`, which adds a label, is repeated here.
         let mut metadata = vec![json!("originAnnotations")];
         if let Ok(Some(kustomization)) = Kustomization::read(target, BaseFolder::CURRENT) {
             let options = list(&kustomization.object.json, "/buildMetadata").iter();
@@ -334,8 +344,8 @@ impl Drop for WrapperKustomization {
     }
 }
 
-/// Returns the `kubectl` on the PATH, if there is one. This program itself is skipped, because it
-/// appears under that name to the shell commands of a runbook.
+/// Returns the `kubectl` on the PATH, if there is one. While a runbook's shell commands run, this
+/// program itself is on the PATH under that name, so it is skipped.
 #[must_use]
 pub fn kubectl() -> Option<PathBuf> {
     let this_program = std::env::current_exe().and_then(|path| path.canonicalize()).ok();

@@ -26,7 +26,8 @@ use crate::{
 use serde_json::Value;
 use std::{collections::HashSet, path::Path};
 
-/// Built-in kinds in which `namespace:` changes one field, as it does in custom resources.
+/// The built-in kinds in which a kustomization's `namespace:` sets only `metadata.namespace`, as it
+/// does in custom resources. In other kinds it may set more, such as the subjects of a RoleBinding.
 const NAMESPACED: [&str; 10] = [
     "EndpointSlice",
     "ConfigMap",
@@ -48,8 +49,9 @@ const ADD_ON_GROUPS: [&str; 3] =
 const CLUSTER_SCOPED: [(&str, &str); 2] =
     [("v1", "PersistentVolume"), ("storage.k8s.io/v1", "StorageClass")];
 
-/// Texts that need kustomize: it acts on annotations with these prefixes, and resolves merge keys
-/// in another order than kubectl.
+/// A file that contains one of these texts is left to kustomize. The first two are prefixes of
+/// annotations that it acts on. `<<:` is a YAML merge key, which it resolves in another order than
+/// kubectl.
 const KUSTOMIZE_MARKERS: [&str; 3] = ["config.kubernetes.io/", "kustomize.config.k8s.io/", "<<:"];
 
 /// The `kind` that a kustomization file must have, which depends on the field that includes it.
@@ -131,7 +133,8 @@ fn read_folder(
         metadata::apply(document, object)?;
     }
 
-    // A namespace may make two objects the same, so they are compared before and after it is set.
+    // Duplicate objects are left for kustomize to report. Setting the namespace can create more, as
+    // when `a/redis` and `b/redis` both move to `c`. So the check is repeated afterwards.
     if objects.is_empty() || !are_distinct(&objects) {
         return None;
     }
@@ -155,6 +158,8 @@ fn read_entry(
     let path = files::normalize_path(&folder.join(entry));
     let real_path = real_folder.join(entry).canonicalize().ok()?;
     let is_ancestor = real_folder.starts_with(&real_path);
+    // `path` has `..` removed from its text. After a symbolic link, as in `link/../base`, that
+    // leads to another place than the file system does.
     if entry.is_absolute() || root.canonicalize(&path) != real_path || is_ancestor {
         return None;
     }
@@ -169,11 +174,13 @@ fn read_entry(
     } else if field == "/resources" && real_path.starts_with(real_folder) {
         read_file(&path, root)
     } else {
+        // This is a file outside the folder, or a file in a field that should list folders.
         None
     }
 }
 
 fn has_only_supported_fields(kustomization: &Object, kind: KustomizationKind) -> bool {
+    // A kustomization may leave out its `kind`, but a component must state it.
     if kind == KustomizationKind::Component && kustomization.kind() != kind.name() {
         return false;
     }
@@ -221,7 +228,8 @@ fn read_file(file: &Path, root: &BaseFolder) -> Option<Vec<Object>> {
     (set.remarks.is_empty() && set.objects.iter().all(is_plain_object)).then_some(set.objects)
 }
 
-/// Whether an object has a name, no pods, and no annotations but strings.
+/// Whether an object is simple enough for this fast path. It must have a name and run no pods. If
+/// it has `annotations`, they must be a non-empty map of strings.
 fn is_plain_object(object: &Object) -> bool {
     Workload::of(object).is_none()
         && !object.name().is_empty()
@@ -233,7 +241,8 @@ fn is_non_empty_string_map(value: &Value) -> bool {
     !map.is_empty() && map.values().all(Value::is_string)
 }
 
-/// Applies the `namespace:` of a kustomization to an object.
+/// Applies the `namespace:` of a kustomization to an object. Returns `None` if only kustomize knows
+/// which fields that changes.
 fn set_namespace(object: &mut Object, namespace: &str, kustomization: &Object) -> Option<()> {
     if CLUSTER_SCOPED.contains(&(object.api_version(), object.kind())) {
         return Some(());

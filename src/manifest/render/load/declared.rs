@@ -49,6 +49,7 @@ impl Loader {
     fn nested(&self, guard: Guard) -> Self {
         Self {
             guard,
+            // Only selected releases are followed, and everything within one is selected too.
             is_selected: true,
             outer_objects: Arc::clone(&self.outer_objects),
             ..Self::new(&self.options)
@@ -91,8 +92,9 @@ impl Loader {
 
     /// Returns the releases that `objects` and `helmfiles` declare.
     ///
-    /// A folder that holds a source of Flux variables is built first, because an overlay may change
-    /// that source.
+    /// A Flux Kustomization may take variables from a ConfigMap or Secret, called its *source*,
+    /// that another Flux Kustomization applies. That one's folder is built first, because its
+    /// patches may change the source.
     pub(super) async fn declarations(
         &mut self,
         objects: &[Object],
@@ -105,6 +107,7 @@ impl Loader {
             .filter_map(ReleaseDeclaration::folder)
             .filter(|folder| folder.tool == GitOpsTool::Flux)
             .collect();
+        // It takes two: one that applies a source, and one that uses it.
         if flux_folders.len() < 2 {
             return declarations;
         }
@@ -129,6 +132,8 @@ impl Loader {
     /// Builds the folders that hold a source of Flux variables, and returns the objects from the
     /// files of those sources. `folders` must not be empty.
     async fn build_variable_sources(&mut self, folders: &[&AppliedFolder]) -> Vec<Object> {
+        // An overlay is located at its declaration. Any declaring file serves to find the
+        // repository, which is then searched for sources.
         let first_overlay = &folders[0].overlay.0;
         let declaring_file = &first_overlay.place.file;
         let source_files = files_with_variables(declaring_file, &self.options.trust);
@@ -183,6 +188,9 @@ impl Loader {
             self.releases.referred_paths.extend(declaration.sources());
         }
 
+        // `self.releases.used_paths` records every chart and values file that a release uses. The
+        // local `used_paths` is narrower: it lists the paths whose objects are removed from `set`
+        // at the end. It begins with the folders of the charts.
         let mut used_paths: BTreeSet<PathBuf> = declarations
             .iter()
             .filter(|declaration| matches!(declaration.installs, Ok(Installs::Chart(_))))
@@ -198,16 +206,20 @@ impl Loader {
         let mut installed =
             self.follow_folders(&mut pending, &set.objects, &mut used_paths).await?;
 
-        let earlier_releases = self.releases.chart_count();
+        let earlier_chart_count = self.releases.chart_count();
         self.releases.install_declared(&pending, &set.objects, &mut installed, &self.options).await;
-        self.follow_charts(earlier_releases, &mut installed).await?;
+        self.follow_charts(earlier_chart_count, &mut installed).await?;
 
         self.remove_files_of_releases(set, declarations, &used_paths);
         Ok(installed)
     }
 
-    /// Removes the objects and remarks of the files that the releases have read again. A file with
-    /// one of the declarations stays, unless it was read for a declared folder.
+    /// Removes the objects and remarks of the files that the releases have read again. Otherwise a
+    /// file in a declared folder would count twice: once as a plain file, and once as its release
+    /// applies it.
+    ///
+    /// A file that has one of the declarations stays, unless it was itself read for a declared
+    /// folder.
     fn remove_files_of_releases(
         &self,
         set: &mut ManifestSet,
@@ -218,14 +230,15 @@ impl Loader {
             declarations.iter().map(|declaration| declaration.place.file.as_path()).collect();
         let is_read_again = |file: &Path| {
             let is_used = file.ancestors().any(|ancestor| used_paths.contains(ancestor));
-            is_used
-                && (!declaring_files.contains(file) || self.releases.followed_paths.contains(file))
+            let must_stay =
+                declaring_files.contains(file) && !self.releases.followed_paths.contains(file);
+            is_used && !must_stay
         };
 
         set.objects.retain(|object| !is_read_again(&object.place.file));
         set.remarks.retain(|(place, _)| !is_read_again(&place.file));
 
-        // Remarks on the values files of releases go too.
+        // The values files of releases are no manifests, so remarks about them are removed too.
         set.remarks.retain(|(place, _)| {
             let file = place.file.as_path();
             declaring_files.contains(file) || !self.releases.used_paths.contains(file)
@@ -268,9 +281,11 @@ impl Loader {
                 }
             }
 
-            // The outermost set may be a whole tree that includes the plain files of declared
-            // folders at any depth. Those files have now been read through their declarations.
-            if !self.is_selected {
+            // The top-level loader may have read a whole repository, including the plain files of
+            // folders that only a nested declaration names. Those files have now been read through
+            // their declarations, so they must not count a second time.
+            let is_top_level = !self.is_selected;
+            if is_top_level {
                 let followed = &self.releases.followed_paths;
                 let root = self.options.root();
                 pending.retain(|declaration| !followed.contains(&*declaration.place.file));
@@ -318,7 +333,10 @@ impl Loader {
         declaration: &ReleaseDeclaration,
         folder: &AppliedFolder,
     ) -> Result<Option<Guard>, ManifestError> {
-        if !folder.changes_objects() && declaration.place.file.starts_with(&folder.path) {
+        // A declaration may apply the folder that it lies in, as Flux's own `flux-system` does.
+        // Unless it changes the objects, reading that folder again would give the same ones.
+        let applies_own_folder = declaration.place.file.starts_with(&folder.path);
+        if applies_own_folder && !folder.changes_objects() {
             return Ok(None);
         }
         if !folder.may_lead_to_redis() {
@@ -326,8 +344,9 @@ impl Loader {
             return Ok(None);
         }
 
-        // A release may apply a folder that leads to this very release. If the release changes the
-        // objects, they are read once more.
+        // Folders may form a cycle: A declares B, and B declares A. If the declaration changes the
+        // objects, for example with patches, the folder is still read once more. Its `identity`
+        // includes those changes, so the guard stops the cycle in the next round.
         let followed = match self.guard.follow(self.options.root().canonicalize(&folder.path)) {
             Err(GuardError::Cycle) if folder.changes_objects() => {
                 self.guard.follow(folder.identity())
@@ -365,20 +384,22 @@ impl Loader {
         Ok(Ok(()))
     }
 
-    /// Follows the releases that rendered charts declare, such as the Applications of an app of
-    /// apps. The charts of the first `earlier_releases` releases are not searched.
+    /// Follows the releases that rendered charts declare, as when a chart produces Argo CD
+    /// Applications. The first `earlier_chart_count` charts are skipped, because they were rendered
+    /// before.
     pub(super) fn follow_charts<'s>(
         &'s mut self,
-        earlier_releases: usize,
+        earlier_chart_count: usize,
         installed: &'s mut ManifestSet,
     ) -> BoxFuture<'s, Result<(), ManifestError>> {
         Box::pin(async move {
-            let rendered_charts = self.releases.rendered_after(earlier_releases, |object| {
+            let rendered_charts = self.releases.rendered_after(earlier_chart_count, |object| {
                 may_declare_release(object.api_version())
             });
             for objects in rendered_charts {
                 let mut declarations = find_releases(&objects, &[], &self.options);
-                // A chart may render the Application that installs it.
+                // A chart may render the Application that installs it. Each declaration is followed
+                // only once, or that would never end.
                 declarations.retain(|declaration| {
                     self.guard.is_first_visit((declaration.subject(), declaration.fingerprint(&[])))
                 });
@@ -406,7 +427,8 @@ impl Loader {
             return;
         }
         let Some(needed) = needed_by_redis(set) else {
-            // Without a Redis, no folder is read. The last folder is still removed from the list.
+            // Without a Redis, no folder is read. The last folder is still removed from the list,
+            // so `Releases::skipped_files` does not report its files.
             self.releases.skipped.pop();
             return;
         };
@@ -499,8 +521,11 @@ impl NeededObject {
         if self.kind == "Namespace" {
             return text.contains("kind: Namespace") && text.contains(&self.name);
         }
+        // A `configMapGenerator:` or `secretGenerator:` defines an object without naming its kind,
+        // and a variable such as `${APP}` may stand for its name.
         let may_have_kind = text.contains(&self.kind) || text.contains("Generator:");
-        may_have_kind && (text.contains(&self.name) || text.contains("${"))
+        let may_have_name = text.contains(&self.name) || text.contains("${");
+        may_have_kind && may_have_name
     }
 }
 

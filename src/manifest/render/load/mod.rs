@@ -1,11 +1,11 @@
 //! Loads a set of manifests from a path: a file, a folder of files, a kustomization or a chart.
 //!
 //! The objects that are read may declare Helm releases or further folders, as those of Flux and
-//! Argo CD do. The submodule `declared` follows these declarations.
+//! Argo CD do. The submodule `declared` follows these declarations. Here, to "install" a release
+//! only means to render it and take its objects. Nothing is sent to a cluster.
 //!
 //! A plan lists the kustomizations, charts and plain files to read below a path. A remark is a note
-//! for the user with a location. The roles of a set say which of its containers are Redis servers,
-//! Sentinels and so on.
+//! for the user with a location.
 
 mod declared;
 
@@ -86,7 +86,8 @@ impl ManifestSet {
         Self::load_without_roles(path, options).await.map(|(set, _)| set)
     }
 
-    /// Like [`Self::load_with`], and also returns the outcome of the set's Helm releases.
+    /// Like [`Self::load_with`], and also returns the outcome of the set's Helm releases. Its list
+    /// `untested` has everything that may be a Redis and cannot be run.
     pub(crate) async fn load_with_releases(
         path: &Path,
         options: &LoadOptions,
@@ -97,8 +98,9 @@ impl ManifestSet {
         Ok((set, releases))
     }
 
-    /// Like [`Self::load_with_releases`], but leaves [`untested::unknown_servers`] to a caller that
-    /// reads the roles anyway.
+    /// Like [`Self::load_with_releases`], but does not work out the roles, that is which containers
+    /// are Redis servers, Sentinels and so on. So `untested` lacks the
+    /// [`untested::unknown_servers`], which a caller that needs the roles anyway can add.
     pub(crate) async fn load_without_roles(
         path: &Path,
         options: &LoadOptions,
@@ -107,11 +109,9 @@ impl ManifestSet {
         if compose::is_compose_file(path, options.root()) {
             let trust = options.trust.clone();
             return run_blocking(path, move || {
-                Self::load_compose(
-                    &compose::files_of(&given_path, trust.root()),
-                    String::new(),
-                    &trust,
-                )
+                let compose_files = compose::files_of(&given_path, trust.root());
+                let why_empty = String::new();
+                Self::load_compose(&compose_files, why_empty, &trust)
             })
             .await;
         }
@@ -120,9 +120,9 @@ impl ManifestSet {
         let set = match Release::from_path(path, &options.charts, options.root()) {
             Some(release) => loader.read_release(&release).await?,
             None => {
-                let root = options.root().clone();
-                let plan = run_blocking(path, move || plan(&given_path, &root)).await?;
-                loader.read(path, plan, None).await?
+                let base_folder = options.root().clone();
+                let plan = run_blocking(path, move || plan(&given_path, &base_folder)).await?;
+                loader.read(path, plan, /* declared_folder */ None).await?
             }
         };
         loader.finish(path, set).await
@@ -135,7 +135,7 @@ impl ManifestSet {
         options: &LoadOptions,
     ) -> Result<(Self, Releases), ManifestError> {
         let mut loader = Loader::new(options);
-        let set = loader.read(path, plan, None).await?;
+        let set = loader.read(path, plan, /* declared_folder */ None).await?;
         loader.finish(path, set).await
     }
 
@@ -159,15 +159,18 @@ impl ManifestSet {
     }
 }
 
-/// The state of loading one path. Each declared folder gets a nested loader of its own.
+/// The state of loading one path. Each folder that Flux or Argo CD declares gets a nested loader of
+/// its own.
 struct Loader {
     options: LoadOptions,
+    /// Which releases were rendered so far, which cannot be tested, and which files they have read.
     releases: Releases,
     /// The error of the first chart that was left out because it cannot be rendered.
     first_chart_error: Option<ManifestError>,
     /// Stops cycles between folders, and limits the size of what is read.
     guard: Guard,
-    /// Whether `--release` has selected the release that leads here, and so all releases within it.
+    /// Whether the option `--release` has selected the release that led to this loader. All
+    /// releases within that one then count as selected too.
     is_selected: bool,
     /// The ConfigMaps and Secrets of the outer sets whose declarations lead to this folder.
     outer_objects: Arc<[Object]>,
@@ -185,6 +188,7 @@ struct RenderedCharts {
     /// The objects, by the absolute folder of their kustomization.
     by_folder: BTreeMap<PathBuf, ManifestSet>,
     remarks: Vec<(Place, String)>,
+    /// The error of the first chart that could not be rendered.
     first_failure: Option<ManifestError>,
 }
 
@@ -207,12 +211,18 @@ impl Loader {
         path: &Path,
         mut set: ManifestSet,
     ) -> Result<(ManifestSet, Releases), ManifestError> {
+        // Declared folders that mention no Redis were skipped. Now read those that may still affect
+        // one, such as with a NetworkPolicy.
         self.follow_skipped(&mut set).await;
+        // A Redis that only an operator would create cannot be tested.
         self.releases.untested.extend(untested::needing_controllers(&set));
 
         let declares_releases = !self.releases.declared.is_empty();
         let given_namespace = self.options.charts.namespace.as_deref();
-        if !declares_releases && (self.releases.is_empty() || given_namespace.is_some()) {
+        // Declared releases have their own namespaces. Any other set goes into the namespace that
+        // the user gave. Without one, it is inferred, unless a chart was rendered.
+        let may_choose_namespace = given_namespace.is_some() || self.releases.is_empty();
+        if !declares_releases && may_choose_namespace {
             set.finalize_with_namespace(given_namespace, self.releases.is_kustomized);
         } else {
             set.finalize();
@@ -223,6 +233,8 @@ impl Loader {
         if !set.objects.is_empty() || declares_releases {
             return Ok((set, self.releases));
         }
+        // The set is empty. Either a chart could not be rendered, or the path has Compose files, or
+        // it has nothing to load.
         if let Some(error) = self.first_chart_error {
             return Err(error);
         }
@@ -242,60 +254,69 @@ impl Loader {
             place: release.place(self.options.root()),
             words,
         })?;
-        let earlier_releases = 0;
-        self.follow_charts(earlier_releases, &mut set).await?;
+        // A chart may render further declarations, such as Argo CD Applications.
+        let charts_to_skip = 0;
+        self.follow_charts(charts_to_skip, &mut set).await?;
         Ok(set)
     }
 
     /// Returns the objects of a plan and of all that they declare, before they get their default
-    /// namespace. `folder` is the declaration that leads here, or `None` for the user's own path.
+    /// namespace. `declared_folder` is set if Flux or Argo CD declares the path, and `None` for the
+    /// user's own path.
     async fn read(
         &mut self,
         path: &Path,
         plan: RenderPlan,
-        folder: Option<&AppliedFolder>,
+        declared_folder: Option<&AppliedFolder>,
     ) -> Result<ManifestSet, ManifestError> {
-        if let Some(folder) = folder {
-            self.record_followed(&plan, folder);
+        if let Some(declared_folder) = declared_folder {
+            self.record_followed(&plan, declared_folder);
         } else {
+            // Record the user's path, so that a declaration which leads back to it is seen as a
+            // cycle.
             let followed = self.guard.follow(self.options.root().canonicalize(path));
             self.guard = followed.map_err(|guard_error| guard_error.at(Place::of_file(path)))?;
         }
 
         let helmfiles = helmfiles_in(path, &plan.files, self.options.root());
         let charts = plan.charts.clone();
-        let PlanObjects { kustomized: mut set, plain } = self.build(path, plan, folder).await?;
+        let PlanObjects { kustomized: mut set, plain } =
+            self.build(path, plan, declared_folder).await?;
         let kustomized_count = set.objects.len();
         set.append(plain);
-        if let Some(folder) = folder {
-            folder.apply_namespace(&mut set.objects);
-            self.releases.substitute(folder, &mut set.objects)?;
+        if let Some(declared_folder) = declared_folder {
+            declared_folder.apply_namespace(&mut set.objects);
+            // Replace Flux variables such as `${REDIS_IMAGE}`.
+            self.releases.substitute(declared_folder, &mut set.objects)?;
         }
 
+        // Render the declared releases. If one of them reads a file that is in `set` already, that
+        // file's objects are removed from `set`, so that they are not there twice.
         let declarations = self.declarations(&set.objects, &helmfiles).await;
-        let mut installed = self.install(&declarations, &mut set).await?;
+        let mut from_releases = self.install(&declarations, &mut set).await?;
+        // Render the remaining charts, and whatever the output of each one declares.
         for chart in &charts {
             let is_declared = self.releases.used_paths.contains(&files::normalize_path(chart));
             if !is_declared {
-                let earlier_releases = self.releases.chart_count();
-                installed.append(self.read_undeclared_chart(chart).await?);
-                self.follow_charts(earlier_releases, &mut installed).await?;
+                let charts_to_skip = self.releases.chart_count();
+                from_releases.append(self.read_undeclared_chart(chart).await?);
+                self.follow_charts(charts_to_skip, &mut from_releases).await?;
             }
         }
 
-        // The releases go between the kustomizations and the plain files. Installing may have
-        // removed objects from the set.
+        // The objects of the releases go between those of the kustomizations and those of the plain
+        // files. The set may have shrunk since it was counted, so the position is clamped.
         let position = kustomized_count.min(set.objects.len());
-        set.objects.splice(position..position, installed.objects);
-        set.remarks.append(&mut installed.remarks);
+        set.objects.splice(position..position, from_releases.objects);
+        set.remarks.append(&mut from_releases.remarks);
         Ok(set)
     }
 
     /// Records the kustomizations, files and components that are read for a declared folder.
-    fn record_followed(&mut self, plan: &RenderPlan, folder: &AppliedFolder) {
+    fn record_followed(&mut self, plan: &RenderPlan, declared_folder: &AppliedFolder) {
         let paths = plan.kustomizations.iter().chain(&plan.files);
         self.releases.followed_paths.extend(paths.map(|path| files::normalize_path(path)));
-        self.releases.followed_paths.extend(folder.components());
+        self.releases.followed_paths.extend(declared_folder.components());
     }
 
     /// Builds the kustomizations of a plan, and reads its plain files.
@@ -303,13 +324,15 @@ impl Loader {
         &mut self,
         path: &Path,
         plan: RenderPlan,
-        folder: Option<&AppliedFolder>,
+        declared_folder: Option<&AppliedFolder>,
     ) -> Result<PlanObjects, ManifestError> {
-        let is_unrestricted = folder.is_some_and(|folder| folder.tool == GitOpsTool::Flux);
+        // Flux lets a kustomization read files outside its folder.
+        let is_unrestricted = declared_folder.is_some_and(|folder| folder.tool == GitOpsTool::Flux);
 
-        // An edited kustomization covers the whole plan.
-        if let Some(folder) = folder
-            && let Some(edited) = folder.edited_kustomization(&plan)?
+        // A declaration with patches or images of its own is built from one edited kustomization.
+        // That includes the plain files too, so nothing else is left to read.
+        if let Some(declared_folder) = declared_folder
+            && let Some(edited) = declared_folder.edited_kustomization(&plan)?
         {
             let unedited = KustomizeBuild::new(path, &self.options.trust);
             let build = KustomizeBuild { edited: Some(edited), is_unrestricted, ..unedited };
@@ -319,11 +342,11 @@ impl Loader {
 
         let RenderPlan { mut kustomizations, files: plain_files, parsed, .. } = plan;
         let given_path = path.to_owned();
-        let root = self.options.root().clone();
+        let base_folder = self.options.root().clone();
         let plain =
-            run_blocking(path, move || read_files(&given_path, &plain_files, parsed, &root))
+            run_blocking(path, move || read_files(&given_path, &plain_files, parsed, &base_folder))
                 .await?;
-        if folder.is_none() && !kustomizations.is_empty() {
+        if declared_folder.is_none() && !kustomizations.is_empty() {
             self.remove_declared_kustomizations(&mut kustomizations, &plain.objects)?;
         }
 
@@ -339,21 +362,26 @@ impl Loader {
         Ok(PlanObjects { kustomized, plain })
     }
 
-    /// Removes the kustomizations that one of `objects` declares with changes. They are built
-    /// later, as their declaration says.
+    /// Removes the kustomizations that one of `objects` declares with changes, such as a Flux
+    /// Kustomization with a `targetNamespace`. They are built later, as their declaration says.
     fn remove_declared_kustomizations(
         &self,
         kustomizations: &mut Vec<PathBuf>,
         objects: &[Object],
     ) -> Result<(), ManifestError> {
-        let root = self.options.root();
+        let base_folder = self.options.root();
         let declarations = find_releases(objects, &[], &self.options);
         for folder in declarations.iter().filter_map(ReleaseDeclaration::folder) {
-            let applied: Vec<PathBuf> =
-                folder.plan()?.kustomizations.iter().map(|path| root.canonicalize(path)).collect();
-            kustomizations.retain(|path| {
-                !applied.contains(&root.canonicalize(path)) || !folder.differs_from_files()
-            });
+            let applied: Vec<PathBuf> = folder
+                .plan()?
+                .kustomizations
+                .iter()
+                .map(|path| base_folder.canonicalize(path))
+                .collect();
+            let is_built_later = |path: &Path| {
+                applied.contains(&base_folder.canonicalize(path)) && folder.differs_from_files()
+            };
+            kustomizations.retain(|path| !is_built_later(path));
         }
         Ok(())
     }
@@ -367,10 +395,11 @@ impl Loader {
             Err(reason) => return self.leave_out_chart(chart, &release, reason),
         };
 
-        let root = self.options.root();
-        let chart_files = files::walk(chart, root)?.files;
+        // If the chart has a file such as `values-prod.yaml`, say that it was not used.
+        let base_folder = self.options.root();
+        let chart_files = files::walk(chart, base_folder)?.files;
         let values_file =
-            chart_files.iter().find(|file| chart_of_values(file, root) == Some(chart));
+            chart_files.iter().find(|file| chart_of_values(file, base_folder) == Some(chart));
         if let Some(file) = values_file
             && self.options.charts.values.is_empty()
         {
@@ -389,9 +418,9 @@ impl Loader {
         release: &Release,
         reason: String,
     ) -> Result<ManifestSet, ManifestError> {
-        let root = self.options.root();
-        let place = release.place(root);
-        let error = match helm::first_template(chart, root)? {
+        let base_folder = self.options.root();
+        let place = release.place(base_folder);
+        let error = match helm::first_template(chart, base_folder)? {
             Some(template) if which::which("helm").is_err() => {
                 ManifestError::Chart { place: template, chart: files::normalize_path(chart) }
             }
@@ -402,7 +431,7 @@ impl Loader {
         let remark = format!("this chart is left out: {error}");
         set.remark(Place::of_file(files::normalize_path(chart)), remark);
 
-        if has_redis_below(chart, root) {
+        if has_redis_below(chart, base_folder) {
             self.releases.untested.push(Untested {
                 needs_operator: false,
                 subject: format!("chart {}", files::normalize_path(chart).display()),
@@ -427,6 +456,8 @@ impl Loader {
             return Ok(set);
         }
 
+        // A kustomization may name a secret file that git ignores and that is not there. The build
+        // then goes on without it.
         let kustomizations = build.kustomizations()?;
         let missing_secrets: Vec<MissingSecretFile> =
             kustomizations.iter().flat_map(secrets::missing_files).collect();
@@ -437,7 +468,8 @@ impl Loader {
         let result = render_or_use_prerendered(&build, &charts, self.options.root()).await;
         let (output, rendered_in) = match result {
             Ok(rendered) => rendered,
-            // A patch for a missing chart fails too, so the chart's error comes first.
+            // If a chart could not be rendered, kustomize fails on the patches for its objects. The
+            // chart's error is the real cause, so it is reported instead.
             Err(error) => {
                 return Err(
                     first_failure.unwrap_or_else(|| blame_missing_secret(error, &missing_secrets))
@@ -445,7 +477,8 @@ impl Loader {
             }
         };
 
-        // Record that the secrets of each missing file get made-up values (stand-ins).
+        // Record that the secrets of each missing file get made-up values (stand-ins). The result
+        // depends on the `.gitignore` files that list it, so those count as inputs.
         for secret in &missing_secrets {
             remarks.push((
                 secret.place.clone(),
@@ -489,7 +522,8 @@ impl Loader {
             let mut set = ManifestSet::default();
             self.releases.install_declared(&declarations, &[], &mut set, &self.options).await;
 
-            // A chart that has failed was added to one of these lists.
+            // `install_declared` returns no error. It adds a chart that has failed to `untested` if
+            // that may be a Redis, and otherwise to `left_out`. So look for a new entry in either.
             let new_untested = self.releases.untested.get(untested_before);
             let new_left_out = self.releases.left_out.get(left_out_before);
             if let Some(failed) = new_untested.or(new_left_out) {
@@ -510,15 +544,19 @@ impl Loader {
     }
 }
 
-/// Runs kustomize. If that fails for one of this program's own examples, and the example is
-/// unedited, returns the prerendered output that comes with it.
+/// Runs kustomize, and returns its output with the folder that it ran on.
+///
+/// If kustomize fails for one of this program's own examples, and the example is unedited, returns
+/// the prerendered output that comes with it.
 async fn render_or_use_prerendered(
     build: &KustomizeBuild,
     charts: &BTreeMap<PathBuf, ManifestSet>,
-    root: &BaseFolder,
+    base_folder: &BaseFolder,
 ) -> Result<(RendererOutput, PathBuf), ManifestError> {
     match kustomize::render(build, charts).await {
-        Err(error) if build.edited.is_none() => prerendered::find(&build.folder, root).ok_or(error),
+        Err(error) if build.edited.is_none() => {
+            prerendered::find(&build.folder, base_folder).ok_or(error)
+        }
         result => result,
     }
 }
@@ -570,21 +608,22 @@ fn read_files(
     given_path: &Path,
     paths: &[PathBuf],
     mut parsed: BTreeMap<PathBuf, ManifestSet>,
-    root: &BaseFolder,
+    base_folder: &BaseFolder,
 ) -> Result<ManifestSet, ManifestError> {
     let manifests: Vec<&PathBuf> = paths.iter().filter(|file| !is_helmfile(file)).collect();
-    let results = files::parallel_map(&manifests, |file| {
-        if parsed.contains_key(*file) { Ok(ManifestSet::default()) } else { read_file(file, root) }
+    let read_results = files::parallel_map(&manifests, |file| {
+        let is_parsed = parsed.contains_key(*file);
+        if is_parsed { None } else { Some(read_file(file, base_folder)) }
     });
 
     let mut set = ManifestSet::default();
     let mut in_subfolders = Vec::new();
-    for (file, result) in manifests.into_iter().zip(results) {
-        let file_set = match parsed.remove(file) {
-            Some(file_set) => file_set,
-            None => result?,
+    for (file, read_result) in manifests.into_iter().zip(read_results) {
+        let file_set = match read_result {
+            Some(result) => result?,
+            None => parsed.remove(file).unwrap_or_default(),
         };
-        if !file_set.objects.is_empty() && is_in_subfolder(file, given_path, root) {
+        if !file_set.objects.is_empty() && is_in_subfolder(file, given_path, base_folder) {
             in_subfolders.push(file.as_path());
         }
         set.append(file_set);
@@ -594,16 +633,16 @@ fn read_files(
     Ok(set)
 }
 
-fn read_file(file: &Path, root: &BaseFolder) -> Result<ManifestSet, ManifestError> {
+fn read_file(file: &Path, base_folder: &BaseFolder) -> Result<ManifestSet, ManifestError> {
     let mut set = ManifestSet::default();
-    set.add_file_text(&files::read_text(file, root)?, &files::normalize_path(file))?;
+    set.add_file_text(&files::read_text(file, base_folder)?, &files::normalize_path(file))?;
     Ok(set)
 }
 
 /// Whether a file is below the folder `given_path`, but not directly in it.
-fn is_in_subfolder(file: &Path, given_path: &Path, root: &BaseFolder) -> bool {
+fn is_in_subfolder(file: &Path, given_path: &Path, base_folder: &BaseFolder) -> bool {
     let folder = files::normalize_path(given_path);
-    given_path.under(root).is_dir()
+    given_path.under(base_folder).is_dir()
         && files::normalize_path(file).starts_with(&folder)
         && file.parent().map(files::normalize_path) != Some(folder)
 }
@@ -615,6 +654,7 @@ fn remark_on_subfolders(set: &mut ManifestSet, given_path: &Path, in_subfolders:
     let more =
         if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
 
+    // Normalizing turns `.` into an empty path, which would leave the remark without a location.
     let normalized = files::normalize_path(given_path);
     let folder = if normalized == Path::new("") { given_path } else { normalized.as_path() };
     set.remark(

@@ -2,7 +2,7 @@
 //! installs.
 //!
 //! Each source becomes a [`ReleaseDeclaration`], which is rendered later. A [`Trust`] says which
-//! files the run may read, and holds the folder to which paths are relative.
+//! files the run may read. Its `root()` is the base folder, to which all paths are relative.
 
 use super::{
     AppliedFolder, ChartSource, GitOpsTool, Installs, Release, ReleaseDeclaration, Remote,
@@ -64,36 +64,41 @@ fn read_source(
     source: &Value,
     trust: &Trust,
 ) -> ReleaseDeclaration {
-    let overrides = override_files(application, source, trust.root());
-    let mut merged = application.clone();
-    let installs = merge_overrides(&mut merged, source_pointer, &overrides, trust).and_then(|()| {
-        let source = merged.at(source_pointer).unwrap_or(source);
-        ApplicationSource { application: &merged, pointer: source_pointer, source, trust }
+    let override_paths = override_files(application, source, trust.root());
+    let mut with_overrides = application.clone();
+    let merge_result = merge_overrides(&mut with_overrides, source_pointer, &override_paths, trust);
+    let installs = merge_result.and_then(|()| {
+        let source = with_overrides.at(source_pointer).unwrap_or(source);
+        ApplicationSource { application: &with_overrides, pointer: source_pointer, source, trust }
             .installs()
     });
 
     let mut declaration = ReleaseDeclaration::new(
         application.kind(),
         application.name(),
-        &merged,
+        &with_overrides,
         source_pointer,
         installs,
         trust,
     );
-    declaration.referred_paths.extend(overrides);
+    declaration.referred_paths.extend(override_paths);
     declaration
 }
 
 /// Returns the files in a source's folder that override its options.
-fn override_files(application: &Object, source: &Value, root: &BaseFolder) -> Vec<PathBuf> {
+fn override_files(application: &Object, source: &Value, base_folder: &BaseFolder) -> Vec<PathBuf> {
     let Some(path) = source["path"].as_str() else { return Vec::new() };
-    let Some(folder) = repository::resolve_path(&application.place.file, path, root) else {
+    let Some(folder) = repository::resolve_path(&application.place.file, path, base_folder) else {
         return Vec::new();
     };
 
     let names =
         [".argocd-source.yaml".to_owned(), format!(".argocd-source-{}.yaml", application.name())];
-    names.iter().map(|name| folder.join(name)).filter(|file| file.under(root).is_file()).collect()
+    names
+        .iter()
+        .map(|name| folder.join(name))
+        .filter(|file| file.under(base_folder).is_file())
+        .collect()
 }
 
 /// Merges the options in the override files into the source at `source_pointer`.
@@ -138,6 +143,8 @@ impl ApplicationSource<'_> {
             return self.release(ChartSource::Remote(remote)).map(Installs::Chart);
         }
 
+        // Otherwise the source is a path in git. It is read from the working tree, which is wrong
+        // if the source is pinned to a commit or a version.
         repository::check_revision(text(self.source, "/targetRevision"))?;
         let path = self.path_in_repository(text(self.source, "/path"))?;
         if self.is_rendered_by_helm(&path) {
@@ -152,6 +159,7 @@ impl ApplicationSource<'_> {
         let url = text(self.source, "/repoURL");
         let reference = match self.source["chart"].as_str() {
             Some(name) if url.contains("://") => format!("{url}/{name}"),
+            // Argo CD writes an OCI registry without a scheme, as in `ghcr.io/acme/charts`.
             Some(name) => format!("oci://{url}/{name}"),
             None if url.starts_with("oci://") => url.to_owned(),
             None => return None,
@@ -162,16 +170,16 @@ impl ApplicationSource<'_> {
     /// Whether Argo CD takes a folder for a chart. Unless the source's options name the tool, a
     /// kustomization wins over a chart.
     fn is_rendered_by_helm(&self, folder: &Path) -> bool {
-        let root = self.trust.root();
+        let base_folder = self.trust.root();
         let has_options =
             |tool: &str| self.source[tool].as_object().is_some_and(|options| !options.is_empty());
         if has_options("kustomize") {
             return false;
         }
-        if !has_options("helm") && files::kustomization_in(folder, root).is_some() {
+        if !has_options("helm") && files::kustomization_in(folder, base_folder).is_some() {
             return false;
         }
-        folder.join("Chart.yaml").under(root).is_file()
+        folder.join("Chart.yaml").under(base_folder).is_file()
     }
 
     fn namespace(&self) -> Option<String> {
@@ -202,7 +210,7 @@ impl ApplicationSource<'_> {
         )?);
 
         let parameters = self.application.items_at(&format!("{source_pointer}/helm/parameters"));
-        let set = parameters
+        let set_values = parameters
             .map(|(pointer, _)| SetValue::from_entry(self.application, &pointer))
             .collect();
         let name = helm["releaseName"].as_str().unwrap_or(self.application.name());
@@ -210,7 +218,7 @@ impl ApplicationSource<'_> {
             name: Some(name.to_owned()),
             namespace: self.namespace(),
             values,
-            set,
+            set: set_values,
             // Argo CD applies the output of `helm template`.
             is_templated: true,
             keeps_secrets: keeps_secrets(self.application),
@@ -226,7 +234,7 @@ impl ApplicationSource<'_> {
             ));
         }
 
-        // `$reference/path` is a file of another source.
+        // `$values/prod.yaml` is a file of the Application's other source that has `ref: values`.
         let in_other_source = name.strip_prefix('$').and_then(|rest| rest.split_once('/'));
         let file = match (in_other_source, chart) {
             (Some((reference, path)), _) => {
@@ -241,20 +249,22 @@ impl ApplicationSource<'_> {
         };
 
         let may_be_missing = self.source["helm"]["ignoreMissingValueFiles"] == true;
-        let root = self.trust.root();
-        if may_be_missing && !file.as_deref().is_ok_and(|file| file.under(root).is_file()) {
+        let base_folder = self.trust.root();
+        if may_be_missing && !file.as_deref().is_ok_and(|file| file.under(base_folder).is_file()) {
             return Ok(None);
         }
         Ok(Some(ValuesSource::File(file?)))
     }
 
-    /// Fails unless the source that `$reference` names can be this working tree.
+    /// Fails unless the source whose `ref` is `reference` can be this working tree, so that its
+    /// values files can be read from here.
     fn check_reference(&self, reference: &str) -> Result<(), String> {
         let referred = list(&self.application.json, "/spec/sources")
             .iter()
             .find(|other| other["ref"] == reference)
             .ok_or_else(|| format!("no source has `ref: {reference}`; add it"))?;
 
+        // A chart with a `path` is read from the working tree too, and that is only one repository.
         if has(self.source, "/path") && repository_name(self.source) != repository_name(referred) {
             return Err(format!(
                 "its chart and its values are in different repositories; {RENDER_YOURSELF_ADVICE}"
@@ -310,6 +320,8 @@ impl ApplicationSource<'_> {
             }
         }
 
+        // `commonLabels` also changes selectors. To leave those alone, the labels move to the field
+        // `labels`. `overlay.0` is the object that holds the overlay's fields.
         let options = &self.source["kustomize"];
         if options["labelWithoutSelector"] == true
             && let Some(pairs) = pointer::remove(&mut overlay.0.json, "/commonLabels")
@@ -329,6 +341,7 @@ fn image_entry(argument: &str, kustomization: &Kustomization) -> Value {
     // A colon before a slash belongs to the port of a registry.
     let (image, tag) =
         tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((tagged, ""));
+    // `redis:7` only changes the tag of the image `redis`. `redis=valkey:8` also renames it.
     let (name, new_name) = if old_name.is_empty() { (image, "") } else { (old_name, image) };
 
     let existing = list(&kustomization.object.json, "/images")
@@ -357,7 +370,7 @@ fn repository_name(source: &Value) -> &str {
 ///
 /// `path: .` exists in every repository. So it refers to our `folder` only if that folder has the
 /// kustomization or the chart which the source's options are for.
-pub(super) fn means_another_root(source: &Value, folder: &Path, root: &BaseFolder) -> bool {
+pub(super) fn means_another_root(source: &Value, folder: &Path, base_folder: &BaseFolder) -> bool {
     let is_root =
         source["path"].as_str().is_some_and(|path| path.trim_matches(['.', '/']).is_empty());
     if !is_root {
@@ -365,8 +378,9 @@ pub(super) fn means_another_root(source: &Value, folder: &Path, root: &BaseFolde
     }
 
     let lacks_kustomization =
-        has(source, "/kustomize") && files::kustomization_in(folder, root).is_none();
-    let lacks_chart = has(source, "/helm") && !folder.join("Chart.yaml").under(root).is_file();
+        has(source, "/kustomize") && files::kustomization_in(folder, base_folder).is_none();
+    let lacks_chart =
+        has(source, "/helm") && !folder.join("Chart.yaml").under(base_folder).is_file();
     lacks_kustomization || lacks_chart
 }
 

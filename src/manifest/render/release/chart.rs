@@ -3,6 +3,9 @@
 //! If Helm must see the chart in a changed form, a copy is written to a scratch folder. The user's
 //! own folder is never changed.
 //!
+//! A remote dependency is pulled only if the values enable it. Until then, an empty *placeholder*
+//! chart stands for it.
+//!
 //! A [`Guard`] stops cycles between charts and limits the size of what is unpacked. A
 //! [`ReleaseRevision`] says whether the chart is rendered as an installation or as an upgrade, for
 //! which its templates may have to be rewritten.
@@ -47,11 +50,12 @@ pub(super) struct Chart {
     /// The chart's own files, without those of subcharts.
     files: ChartFiles,
     subcharts: Vec<Chart>,
-    /// The folder or archive. `None` for a subchart that is within its parent.
+    /// The folder or archive on disk. `None` for a placeholder, and for a subchart that was read
+    /// from its parent's `charts/`.
     path: Option<PathBuf>,
     /// Whether `values.yaml` was dropped, so that Helm must not see it.
     is_without_defaults: bool,
-    /// For an empty placeholder chart, the source of the dependency that has not been pulled.
+    /// Set only if this chart is a placeholder. It then says where to pull the real chart from.
     unpulled_dependencies: Option<ChartSource>,
 }
 
@@ -79,7 +83,7 @@ impl Chart {
         parent_guard: &Guard,
         options: &LoadOptions,
     ) -> Result<Self, String> {
-        let root = options.root();
+        let base_folder = options.root();
         let (path, display_path) = match source {
             ChartSource::Local(path) => (path.clone(), files::normalize_path(path)),
             ChartSource::Remote(remote) => {
@@ -88,15 +92,16 @@ impl Chart {
                 (archive, PathBuf::from(&remote.name))
             }
         };
-        let guard = parent_guard.follow(root.canonicalize(&path)).map_err(|refused| {
+        let guard = parent_guard.follow(base_folder.canonicalize(&path)).map_err(|refused| {
             guard_error(&display_path.join("Chart.yaml"), refused).to_string()
         })?;
 
-        let is_archive = path.under(root).is_file();
+        let is_archive = path.under(base_folder).is_file();
         let files = if is_archive {
-            fs::File::open(path.under(root)).and_then(|file| unpack(&display_path, file, &guard))
+            fs::File::open(path.under(base_folder))
+                .and_then(|file| unpack(&display_path, file, &guard))
         } else {
-            read_folder(&path, &guard, root)
+            read_folder(&path, &guard, base_folder)
         };
         let chart = files.and_then(|files| Self::from_files(files, &display_path, &guard));
         let mut chart = chart.map_err(|error| {
@@ -106,7 +111,7 @@ impl Chart {
         if !is_archive {
             chart.add_dependencies(&path, &guard, options).await?;
         }
-        chart.path = Some(Path::new(".").join(path).under(root));
+        chart.path = Some(Path::new(".").join(path).under(base_folder));
         Ok(chart)
     }
 
@@ -123,6 +128,7 @@ impl Chart {
         for dependency in list(&self.metadata, "/dependencies") {
             let name = text(dependency, "/name");
             let repository = text(dependency, "/repository");
+            // A dependency without a repository can only come from `charts/`.
             if repository.is_empty() || self.subcharts.iter().any(|chart| chart.name() == name) {
                 continue;
             }
@@ -178,7 +184,8 @@ impl Chart {
             }
             // The name is `charts/SUBCHART/FILE` or `charts/ARCHIVE`.
             let subchart: PathBuf = name.iter().take(2).collect();
-            if subchart != name {
+            let is_in_subchart_folder = subchart != name;
+            if is_in_subchart_folder {
                 let name_in_subchart: PathBuf = name.iter().skip(2).collect();
                 files_by_subchart.entry(subchart).or_default().insert(name_in_subchart, content);
             } else if has_archive_name(&name) {
@@ -217,15 +224,19 @@ impl Chart {
     ) -> Result<(), String> {
         if !self.unpulled_dependencies().is_empty() {
             let values = self.with_defaults(user_values);
-            let root_prefix = String::new();
-            self.pull_enabled(vec![root_prefix], &values, &Guard::default(), options).await?;
+            // The top chart's part of the values is the whole document, whose pointer is empty.
+            let top_chart_prefix = String::new();
+            self.pull_enabled(vec![top_chart_prefix], &values, &Guard::default(), options).await?;
             self.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 
-    /// Replaces the placeholders of enabled dependencies, at any depth. `prefixes` point to this
-    /// chart's part of `values`, one for each name under which the chart is enabled.
+    /// Replaces the placeholders of enabled dependencies, at any depth.
+    ///
+    /// `prefixes` are the JSON pointers to this chart's part of `values`, one for each name under
+    /// which the chart is enabled. A chart with the aliases `cache` and `queue` has `/cache` and
+    /// `/queue`.
     fn pull_enabled<'s>(
         &'s mut self,
         prefixes: Vec<String>,
@@ -249,8 +260,11 @@ impl Chart {
     }
 
     /// Fails if aliases multiply the subcharts beyond the guard's limit. Helm renders a subchart
-    /// once for each of its aliases.
+    /// once for each of its aliases, so three nested charts with ten aliases each are rendered a
+    /// thousand times.
     fn check_aliases(&self, parent_guard: &Guard) -> io::Result<()> {
+        // The guard counts repeated visits of one target. A chart's address in memory identifies
+        // it.
         let guard = parent_guard
             .follow(std::ptr::from_ref(self))
             .map_err(|error| guard_error(&self.display_path.join("Chart.yaml"), error))?;
@@ -264,15 +278,21 @@ impl Chart {
 /// Access to the files. A prefix is the JSON pointer to a subchart's part of the values, such as
 /// `/redis`. It is empty for the chart itself.
 impl Chart {
+    /// Returns the name in `Chart.yaml`, or `release-name` if that has none.
     pub(super) fn name(&self) -> &str {
         self.metadata["name"].as_str().unwrap_or("release-name")
+    }
+
+    /// Whether this is an empty chart that stands for a dependency which has not been pulled.
+    fn is_placeholder(&self) -> bool {
+        self.unpulled_dependencies.is_some()
     }
 
     /// Returns the names of the dependencies that have not been pulled.
     pub(super) fn unpulled_dependencies(&self) -> Vec<&str> {
         let mut names: Vec<&str> =
             self.subcharts.iter().flat_map(Self::unpulled_dependencies).collect();
-        if self.unpulled_dependencies.is_some() {
+        if self.is_placeholder() {
             names.push(self.name());
         }
         names
@@ -405,7 +425,8 @@ impl Chart {
         let mut merged = json!({});
         for (prefix, defaults) in self.defaults() {
             if defaults.json.is_object() {
-                values::merge(&mut merged, &values::overlay(&[(prefix, defaults.json)]));
+                let nested_at_prefix = values::overlay(&[(prefix, defaults.json)]);
+                values::merge(&mut merged, &nested_at_prefix);
             }
         }
         values::merge(&mut merged, user_values);
@@ -475,13 +496,14 @@ impl Chart {
 
     /// Whether Helm can use the chart as it is on disk.
     fn is_as_stored(&self, revision: ReleaseRevision<'_>) -> bool {
-        if self.is_without_defaults || self.unpulled_dependencies.is_some() {
+        if self.is_without_defaults || self.is_placeholder() {
             return false;
         }
         if self.files.iter().any(|(name, content)| rewritten(name, content, revision).is_some()) {
             return false;
         }
-        // A subchart with a path of its own is not within this chart on disk.
+        // A subchart with a path of its own, such as one that was pulled into the cache, is not in
+        // this chart's `charts/`. Helm would not find it without a copy.
         self.subcharts.iter().all(|chart| chart.path.is_none() && chart.is_as_stored(revision))
     }
 
@@ -492,6 +514,7 @@ impl Chart {
 
         for (index, subchart) in self.subcharts.iter().enumerate() {
             let folder = copy.join("charts").join(subchart.folder_name_in_copy(index));
+            // An unchanged archive is linked. Any other subchart is written as a folder.
             match &subchart.path {
                 Some(archive) if archive.is_file() && subchart.is_as_stored(revision) => {
                     symlink(absolute(archive)?, folder.with_extension("tgz"))?;
@@ -521,7 +544,8 @@ impl Chart {
         Ok(())
     }
 
-    /// Links the entries of the chart's folder that were not loaded into `copy`.
+    /// Adds links to `copy` for the entries of the chart's folder that were not loaded, such as a
+    /// `files/` folder that templates read.
     fn link_other_files(&self, copy: &Path) -> io::Result<()> {
         let Some(folder) = self.folder() else { return Ok(()) };
         let folder = absolute(folder)?;
@@ -539,7 +563,7 @@ impl Chart {
     /// Returns the name for this subchart in the `charts/` of a copy. A folder within its parent
     /// keeps its name, because `.helmignore` may list it.
     fn folder_name_in_copy(&self, index: usize) -> PathBuf {
-        let is_within_parent = self.path.is_none() && self.unpulled_dependencies.is_none();
+        let is_within_parent = self.path.is_none() && !self.is_placeholder();
         match self.display_path.file_name() {
             Some(name) if is_within_parent && !has_archive_name(&self.display_path) => name.into(),
             _ => format!("dependency-{index}").into(),
@@ -548,13 +572,13 @@ impl Chart {
 }
 
 /// Returns the folder of a chart, and the folders that it depends on at any depth.
-pub(super) fn folders(chart: &Path, root: &BaseFolder) -> Vec<PathBuf> {
+pub(super) fn folders(chart: &Path, base_folder: &BaseFolder) -> Vec<PathBuf> {
     let guard = Guard::default();
     let mut visited = Vec::new();
     let mut to_visit = vec![files::normalize_path(chart)];
     while let Some(folder) = to_visit.pop() {
-        if guard.is_first_visit(root.canonicalize(&folder))
-            && let Ok(metadata) = values::read(&folder.join("Chart.yaml"), root)
+        if guard.is_first_visit(base_folder.canonicalize(&folder))
+            && let Ok(metadata) = values::read(&folder.join("Chart.yaml"), base_folder)
         {
             to_visit.extend(local_dependencies(&folder, &metadata.json));
         }
@@ -577,6 +601,7 @@ fn remote_dependency(dependency: &Value, lock: &Value) -> Remote {
     let name = text(dependency, "/name");
     let repository = text(dependency, "/repository");
     let mut remote = Remote {
+        // `@bitnami` and `alias:bitnami` both mean the repository `bitnami` of `helm repo list`.
         repository: repository.trim_start_matches('@').trim_start_matches("alias:").into(),
         name: name.into(),
         version: text(dependency, "/version").into(),
@@ -619,6 +644,7 @@ fn enabled_prefixes(
 /// to the values of its parent.
 fn is_disabled(dependency: &Value, prefix: &str, values: &Value) -> bool {
     let name = dependency["alias"].as_str().unwrap_or(text(dependency, "/name"));
+    // A condition lists keys such as `redis.enabled`. The first one with a boolean value decides.
     let conditions = text(dependency, "/condition").split(',').map(str::trim);
     for key in conditions.filter(|key| !key.is_empty()) {
         let key_pointer = values::key_to_pointer(key);
@@ -627,17 +653,19 @@ fn is_disabled(dependency: &Value, prefix: &str, values: &Value) -> bool {
         let value = global.or_else(|| pointer::get(values, &format!("{prefix}{key_pointer}")));
         match value.and_then(Value::as_bool) {
             Some(is_enabled) => return !is_enabled,
-            // The dependency's own defaults may have this key.
+            // A key such as `redis.enabled` may be set in the `values.yaml` of the dependency
+            // `redis` itself. That is unknown until it is pulled, so count it as enabled.
             None if key.split('.').next() == Some(name) => return false,
             None => {}
         }
     }
 
-    let tags: Vec<bool> = list(dependency, "/tags")
+    // Otherwise the tags decide. They disable it if the values set some of them, and all to false.
+    let tag_values: Vec<bool> = list(dependency, "/tags")
         .iter()
         .filter_map(|tag| values["tags"][text(tag, "")].as_bool())
         .collect();
-    !tags.is_empty() && !tags.contains(&true)
+    !tag_values.is_empty() && !tag_values.contains(&true)
 }
 
 /// Reads the files of a chart's archive. `name` is the archive's path in errors.
@@ -652,7 +680,7 @@ fn unpack(name: &Path, packed: impl io::Read, guard: &Guard) -> io::Result<Chart
         let mut content = Vec::new();
         entry.read_to_end(&mut content)?;
         if entry.header().entry_type().is_file() {
-            // The archive has the chart in one top folder.
+            // Drop the archive's top folder: `redis/values.yaml` becomes `values.yaml`.
             files.insert(entry.path()?.iter().skip(1).collect(), content);
         }
     }
@@ -660,21 +688,21 @@ fn unpack(name: &Path, packed: impl io::Read, guard: &Guard) -> io::Result<Chart
 }
 
 /// Reads the files of a chart's folder that describe the chart, or hold templates and values.
-fn read_folder(chart: &Path, guard: &Guard, root: &BaseFolder) -> io::Result<ChartFiles> {
+fn read_folder(chart: &Path, guard: &Guard, base_folder: &BaseFolder) -> io::Result<ChartFiles> {
     let mut files = ChartFiles::new();
     let mut to_visit = vec![(PathBuf::new(), guard.clone())];
     while let Some((folder, guard)) = to_visit.pop() {
-        for entry in fs::read_dir(Path::new(".").join(chart).join(&folder).under(root))? {
+        for entry in fs::read_dir(Path::new(".").join(chart).join(&folder).under(base_folder))? {
             let name = folder.join(entry?.file_name());
             let path = chart.join(&name);
-            let on_disk = path.under(root);
+            let on_disk = path.under(base_folder);
             let is_in_needed_folder = name.starts_with("templates") || name.starts_with("charts");
             let is_needed = is_in_needed_folder
                 || files::is_manifest_name(&name)
                 || name == Path::new("Chart.lock");
 
             if on_disk.is_dir() && is_in_needed_folder {
-                let followed = guard.follow(root.canonicalize(&path));
+                let followed = guard.follow(base_folder.canonicalize(&path));
                 to_visit.push((name, followed.map_err(|error| guard_error(&path, error))?));
             } else if on_disk.is_file() && is_needed {
                 spend_file_size(&guard, &path, on_disk.metadata()?.len())?;
@@ -725,6 +753,7 @@ fn has_archive_name(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "tgz")
 }
 
+/// Makes a path absolute. Joining it to `.` first lets an empty path mean the current folder.
 fn absolute(path: &Path) -> io::Result<PathBuf> {
     std::path::absolute(Path::new(".").join(path))
 }

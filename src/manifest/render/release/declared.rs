@@ -3,7 +3,8 @@
 //! A declaration is a Flux HelmRelease or Kustomization, a source of an Argo CD Application, or a
 //! release of a helmfile or a kustomization. It installs a chart or a folder of manifests.
 //!
-//! A [`Trust`] says which files the run may read, and holds the folder to which paths are relative.
+//! A [`Trust`] says which files the run may read. Its `root()` is the base folder, to which all
+//! paths are relative.
 
 use super::{
     AppliedFolder, ChartSource, OwningRelease, Release, SOURCE_IGNORE, argo, flux, helmfile,
@@ -68,17 +69,20 @@ pub(in crate::manifest) struct ReleaseDeclaration {
     pub(in crate::manifest) place: Place,
     /// Whether its name, chart or values mention a Redis.
     pub(in crate::manifest) suggests_redis: bool,
-    /// The release with the settings that decide whether its tool deletes its objects.
+    /// The release as the owner of its objects, with the settings that decide whether Flux or Argo
+    /// CD deletes them.
     pub(super) owner: OwningRelease,
-    /// The folders of the repository that it names.
+    /// The folders of the repository that it names for its chart or manifests. They may be known
+    /// even if `installs` is an error.
     pub(super) folders: Vec<PathBuf>,
-    /// The declaration as JSON, without the [`SCHEDULING_FIELDS`] fields.
+    /// The declaration as JSON, without the [`SCHEDULING_FIELDS`].
     spec_json: String,
-    /// The files of the objects that it refers to. If `installs` is an error, also its values
-    /// files.
+    /// The files of the objects that it refers to, such as the ConfigMap in a `valuesFrom`. If
+    /// `installs` is an error, this also has a guess at its values files.
     pub(super) referred_paths: Vec<PathBuf>,
     /// The chart or folder that it installs, or the reason why that cannot be worked out.
     pub(in crate::manifest) installs: Result<Installs, String>,
+    /// The folder to which all these paths are relative.
     pub(super) root: BaseFolder,
 }
 
@@ -133,6 +137,7 @@ pub(in crate::manifest) fn declarations(
         releases.extend(helmfile::read(file, &options.trust));
     }
 
+    // A release that cannot be rendered may still be a Redis, so look into the folders it names.
     for declaration in &mut releases {
         if declaration.installs.is_err() && !declaration.suggests_redis {
             declaration.suggests_redis =
@@ -206,7 +211,7 @@ impl ReleaseDeclaration {
             trust.root(),
         );
         let folders = named_folders(object, declaration_pointer, chart_pointer, &spec, trust);
-        let referred = if installs.is_ok() {
+        let guessed_values_files = if installs.is_ok() {
             Vec::new()
         } else {
             guess_values_files(&object.place.file, &spec, trust)
@@ -219,7 +224,7 @@ impl ReleaseDeclaration {
             owner,
             folders,
             spec_json: spec.to_string(),
-            referred_paths: referred,
+            referred_paths: guessed_values_files,
             installs,
             root: trust.root().clone(),
         }
@@ -235,7 +240,8 @@ impl ReleaseDeclaration {
         if let Ok(Installs::Manifests(folder)) = &self.installs { Some(folder) } else { None }
     }
 
-    /// Returns the charts, values files and folders of the working tree that the release installs.
+    /// Returns the paths in the working tree that the release installs: a chart's folders and
+    /// values files, or a folder of manifests and its kustomize components.
     pub(in crate::manifest) fn paths(&self) -> Vec<PathBuf> {
         match &self.installs {
             Ok(Installs::Chart(release)) => release.paths(&self.root).collect(),
@@ -246,8 +252,8 @@ impl ReleaseDeclaration {
         }
     }
 
-    /// Returns the files and folders that the chart and its values are made from. A folder of
-    /// manifests is not among them, because it is a set of its own.
+    /// Returns the release's input files, with a chart's folder expanded to the files in it. A
+    /// folder of manifests is not among them, because it is loaded as a manifest set of its own.
     pub(in crate::manifest) fn sources(&self) -> BTreeSet<PathBuf> {
         let mut sources = Vec::new();
         if matches!(self.installs, Ok(Installs::Chart(_))) {
@@ -262,7 +268,8 @@ impl ReleaseDeclaration {
         sources.iter().chain(&self.referred_paths).map(|path| files::normalize_path(path)).collect()
     }
 
-    /// Returns the files of the objects that the release refers to, and the files among its paths.
+    /// Returns the single files that the release reads, such as values files and the files of the
+    /// objects that it refers to. Unlike [`Self::sources`], this leaves out the content of charts.
     pub(in crate::manifest) fn referred_files(&self) -> impl Iterator<Item = PathBuf> {
         self.referred_paths.iter().cloned().chain(self.paths()).filter(|path| self.is_file(path))
     }
@@ -297,7 +304,9 @@ impl ReleaseDeclaration {
         }
     }
 
-    /// Returns the files and folders for the summary of the release.
+    /// Returns the files and folders for the summary of the release. Unlike [`Self::paths`], this
+    /// leaves out the files that have inline values, and has a guess for a release that cannot be
+    /// rendered.
     fn listed_paths(&self) -> Vec<PathBuf> {
         match &self.installs {
             Ok(Installs::Chart(release)) => {
@@ -308,7 +317,9 @@ impl ReleaseDeclaration {
                 without_inline.paths(&self.root).collect()
             }
             Ok(Installs::Manifests(_)) => self.paths(),
-            // A pattern may name a folder of applications, which are deployments of their own.
+            // A pattern such as `apps/*/values.yaml` was guessed as the folder `apps`. That may
+            // hold applications which are deployments of their own, so a folder is kept only if the
+            // release suggests a Redis.
             Err(_) => self
                 .referred_paths
                 .iter()
@@ -331,6 +342,7 @@ impl ReleaseDeclaration {
 
         let mut hash = Sha256::new();
         for object in set {
+            // An object counts as referred to if its name appears anywhere in the text.
             let is_referred_to = ["Secret", "ConfigMap", "PersistentVolumeClaim"]
                 .contains(&object.kind())
                 && text.contains(object.name());
@@ -347,7 +359,7 @@ impl ReleaseDeclaration {
 }
 
 /// Returns a release's name, namespace, chart and values as one text for its fingerprint.
-fn release_text(release: &Release, root: &BaseFolder) -> String {
+fn release_text(release: &Release, base_folder: &BaseFolder) -> String {
     let mut text = format!("{:?}", (&release.name, &release.namespace, &release.source));
     for values in &release.values {
         match values {
@@ -357,7 +369,7 @@ fn release_text(release: &Release, root: &BaseFolder) -> String {
                 text.push_str(&json.to_string());
             }
             ValuesSource::File(file) => {
-                let content = significant_content(&file.under(root)).unwrap_or_default();
+                let content = significant_content(&file.under(base_folder)).unwrap_or_default();
                 text.push_str(&String::from_utf8_lossy(&content));
             }
             ValuesSource::InChart(_) => {}
@@ -387,6 +399,8 @@ fn named_folders(
     spec: &Value,
     trust: &Trust,
 ) -> Vec<PathBuf> {
+    // The field holds a path, unless it is the name of a release, of a referred object or of a
+    // chart in a Helm repository.
     let mut path_fields = Vec::new();
     if let Some(field) = chart_pointer
         && !field.ends_with("/name")
@@ -397,14 +411,14 @@ fn named_folders(
     // An ApplicationSet has its path here.
     path_fields.push(format!("{declaration_pointer}/template/spec/source/path"));
 
-    let root = trust.root();
+    let base_folder = trust.root();
     path_fields
         .iter()
         .filter_map(|field| {
-            repository::resolve_path(&object.place.file, object.str_at(field)?, root)
+            repository::resolve_path(&object.place.file, object.str_at(field)?, base_folder)
         })
         .filter(|path| {
-            trust.is_inside_repository(path) && !argo::means_another_root(spec, path, root)
+            trust.is_inside_repository(path) && !argo::means_another_root(spec, path, base_folder)
         })
         .collect()
 }
@@ -434,8 +448,8 @@ fn guess_values_files(from: &Path, declaration: &Value, trust: &Trust) -> Vec<Pa
         .collect()
 }
 
-/// Returns the path in a word that looks like a values file, or the folder in a pattern for such
-/// files.
+/// Returns the path in a word that looks like a values file. For a pattern, returns the folder
+/// before its first wildcard: `envs/{{name}}.yaml` gives `envs`.
 fn values_path_in(word: &str) -> Option<&str> {
     if ![".yaml", ".yml", "/{{"].iter().any(|part| word.contains(part)) {
         return None;

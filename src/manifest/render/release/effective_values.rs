@@ -21,7 +21,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A text of up to this length, such as `yes`, may equal a value by chance.
+/// A line of up to this length, such as `yes`, may equal a value by chance. So it is not traced
+/// back to a value.
 const MAX_AMBIGUOUS_LENGTH: usize = 4;
 
 /// The values of the release that renders one object: the chart's defaults, overridden by the
@@ -52,6 +53,7 @@ struct ValuesTarget {
 }
 
 impl Releases {
+    /// Whether no chart was rendered.
     pub(crate) fn is_empty(&self) -> bool {
         self.installed.is_empty()
     }
@@ -66,11 +68,13 @@ impl Releases {
                 }
             }
         }
-        // Prefer the longest name, and then the same namespace.
+        // `prod-redis-master` may come from `redis` or from `redis-master`, so prefer the longest
+        // name, and then the same namespace.
         let (installed, origin) = origins.into_iter().max_by_key(|(_, object)| {
             (object.name().len(), object.namespace() == applied.namespace())
         })?;
 
+        // Finalizing fills in the default namespace, so the origin's key is looked up afterwards.
         let mut set = ManifestSet { objects: installed.objects.clone(), remarks: Vec::new() };
         set.finalize();
         let key =
@@ -79,8 +83,11 @@ impl Releases {
     }
 }
 
-/// Whether an object from a chart may have become the applied one. Kustomize may have added to the
-/// name, but the location of the applied object is still in the template.
+/// Whether an object that a chart rendered may have become the `applied` one, which is the final
+/// object of the manifest set.
+///
+/// Kustomize may have added a prefix or suffix to the name. The applied object is then recognized
+/// by its location, which is still in the same template.
 fn may_be_origin(rendered: &Object, applied: &Object) -> bool {
     let is_renamed =
         applied.name().contains(rendered.name()) && applied.place.file == rendered.place.file;
@@ -97,6 +104,7 @@ impl InstalledRelease {
             }
         }
 
+        // The user's values files come next, and last the `--set` flags, each as a small document.
         let set_documents: Vec<Object> =
             self.prepared.set_values.iter().map(SetValue::to_document).collect();
         for document in self.prepared.values.iter().chain(&set_documents) {
@@ -175,8 +183,9 @@ impl EffectiveValues<'_> {
         Some(self.target(changes)?.document.place)
     }
 
-    /// Whether a value has text from a Flux variable or from an encoded Secret. A copy of the value
-    /// would freeze that text, or publish it.
+    /// Whether a value has text from a Flux variable, such as `${PASSWORD}`, or from a Secret in
+    /// base64. A fix that copied the value into a file would hard-code that text, or publish the
+    /// secret.
     pub(crate) fn is_indirect(&self, value_pointer: &str) -> bool {
         let Some(ValueEntry { value, place, is_set_by_user: true }) =
             self.entries.get(value_pointer)
@@ -184,7 +193,8 @@ impl EffectiveValues<'_> {
             return false;
         };
 
-        // The values in an encoded document have no lines of their own.
+        // A document that was decoded from a Secret has no locations for its fields. All its values
+        // have the location of the document itself.
         let documents = &self.installed.prepared.values;
         let is_encoded =
             documents.iter().any(|document| document.places.is_empty() && document.place == *place);
@@ -192,7 +202,8 @@ impl EffectiveValues<'_> {
             return value.is_string() || value.is_array();
         }
 
-        // A reference was substituted if the file has more `$` than the value.
+        // If the file says `${PASSWORD}` and the value is `abc`, a variable was substituted. This
+        // shows in the file having more `$` than the value.
         let file_text = files::read_text(&place.file, self.root()).unwrap_or_default();
         let written = yaml_block_at(&file_text, place.line);
         written.contains("${")
@@ -267,6 +278,7 @@ impl EffectiveValues<'_> {
             return Some(target);
         }
 
+        // The chart's own defaults come last in this list, after those of its subcharts.
         let (prefix, defaults) = self.installed.prepared.chart.defaults().pop()?;
         let is_of_subchart = !prefix.is_empty();
         if is_of_subchart || !self.is_editable(&defaults.place) {
@@ -278,6 +290,7 @@ impl EffectiveValues<'_> {
     /// Returns the user's last editable document that sets one of the changed values, or else the
     /// user's last editable document.
     fn user_document_for(&self, changes: &[ValueChange]) -> Option<&Object> {
+        // `max_by_key` prefers `true` to `false`, and returns the last of equal documents.
         let documents = self.installed.prepared.values.iter();
         documents
             .filter(|document| self.is_editable(&document.place) && can_take_keys(document))
@@ -289,7 +302,9 @@ impl EffectiveValues<'_> {
 
 /// Whether keys can be added to a document: it has keys with known lines, or it is a whole file.
 fn can_take_keys(document: &Object) -> bool {
-    !document.places.is_empty() || document.place.line == 0
+    let has_located_keys = !document.places.is_empty();
+    let is_whole_file = document.place.line == 0;
+    has_located_keys || is_whole_file
 }
 
 /// Whether a string, or one of the strings in a list, has this line.
@@ -339,8 +354,9 @@ struct WrittenKey<'d> {
     place: &'d Place,
 }
 
-/// A written key beside which changes are merged. It has nothing to do with YAML's anchors. Keys in
-/// outer maps sort first.
+/// A written key beside which changes are merged. It has nothing to do with YAML's anchors.
+///
+/// The order of the fields is the sort order, so keys in outer maps sort first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct MergeAnchor<'d> {
     /// The length of the JSON pointer to the map that has the key.
@@ -379,11 +395,15 @@ impl ValuesTarget {
         }
     }
 
-    /// Returns the edits that merge the changes into the document. Each change goes beside the
-    /// deepest written key on its path, because patches spread a document over several files.
+    /// Returns the edits that merge the changes into the document.
+    ///
+    /// Each change goes beside the deepest written key on its path: a new `master.persistence.size`
+    /// goes into `master.persistence` if that is written, and else into `master`. The edit cannot
+    /// start at the top of the document, because patches may spread a document over several files.
     fn merge_edits(&self, changes: &[ValueChange]) -> Vec<Edit> {
         let top_keys = self.written_keys().filter(|key| is_top_level(key.pointer));
         let Some(first_key) = top_keys.min_by_key(|key| key.place.line) else {
+            // The document has no keys yet, so the changes are appended to its file.
             let line = Edit::format_yaml(&overlay(changes));
             return vec![Edit::Append { place: self.document.place.clone(), line }];
         };
@@ -393,18 +413,22 @@ impl ValuesTarget {
             let value_pointer = format!("{}{value_pointer}", self.values_pointer);
             let written = self.deepest_anchor_key(&value_pointer).unwrap_or(first_key);
             let (map_pointer, key) = written.pointer.rsplit_once('/').unwrap_or_default();
+            // The slashes keep `/master` from counting as a parent of `/masterAuth`.
+            let is_at_or_below_key =
+                format!("{value_pointer}/").starts_with(&format!("{}/", written.pointer));
             let anchor = MergeAnchor {
                 map_pointer_length: map_pointer.len(),
-                contains_changes: format!("{value_pointer}/")
-                    .starts_with(&format!("{}/", written.pointer)),
+                contains_changes: is_at_or_below_key,
                 place: written.place,
                 key,
             };
+            let pointer_in_map = &value_pointer[map_pointer.len()..];
             let values = values_by_anchor.entry(anchor).or_default();
-            pointer::set(values, &value_pointer[map_pointer.len()..], value.clone());
+            pointer::set(values, pointer_in_map, value.clone());
         }
 
-        // Of two insertions at one position, the one into the inner map comes first.
+        // An inner map and the map around it may end on the same line. The insertion into the inner
+        // map must then come first, so go through the anchors in reverse.
         let mut edits = Vec::new();
         for (anchor, values) in values_by_anchor.into_iter().rev() {
             let key = pointer::unescape(anchor.key);
@@ -443,14 +467,16 @@ impl ValuesTarget {
             return None;
         }
 
-        // A map in a list can only be found through one of its keys.
+        // Take a sibling key, and not the map's own key, because a map in a list has none. An
+        // example is an entry of an Application's `sources`.
         let map_pointer = pointer::parent(value_pointer)?;
         let map_exists = self.document.at(map_pointer).is_some();
         self.written_keys()
             .find(|key| map_exists && pointer::parent(key.pointer) == Some(map_pointer))
     }
 
-    /// Whether a key is at the top level, or is in a map and has a known column.
+    /// Whether changes can be merged beside a key: it is at the top level, or is in a map and has a
+    /// known column. The column is unknown, that is 0, in YAML that is embedded in a string.
     fn can_be_anchor(&self, key: WrittenKey<'_>) -> bool {
         if is_top_level(key.pointer) {
             return true;

@@ -1,4 +1,6 @@
 //! Pulls remote charts with Helm, which has the user's logins, and caches them by version.
+//!
+//! A [`Remote`] is a chart in a Helm repository or an OCI registry.
 
 use super::Remote;
 use crate::{
@@ -47,8 +49,8 @@ impl Remote {
         let LoadOptions { charts, trust } = options;
         let url = self.repository_url()?;
         let chart = self.describe(url);
-        // When `gate` tests an untrusted change, the change may use only the repositories that its
-        // base, the version before it, uses.
+        // The command `gate` may test an untrusted change, such as a pull request from a fork. That
+        // may pull only from repositories which the base, the version before the change, uses too.
         if !trust.admits_reference(url) {
             return Err(trust.refuse(&format!(
                 "{chart} was not pulled, because the base does not use that repository"
@@ -77,6 +79,7 @@ impl Remote {
             .await
             .map_err(|failure| pull_error(failure, &chart, url))?;
 
+        // Helm chooses the archive's name. It is the only file in the scratch folder.
         let entries = fs::read_dir(scratch.path()).map_err(cache_error)?;
         let pulled = entries
             .flatten()
@@ -126,7 +129,8 @@ impl Remote {
             arguments.push(format!("--version={}", self.version).into());
         }
 
-        // Helm keeps the login under the repository's name.
+        // Helm keeps a login under the repository's name. So a repository that the user has added
+        // is pulled from by that name, and not by its URL.
         let known_name = REPOSITORIES
             .iter()
             .find(|known| text(known, "/url").trim_end_matches('/') == url)
@@ -141,6 +145,7 @@ impl Remote {
         } else if is_archive {
             format!("{url}/{}", self.name)
         } else if let Some(name) = known_name {
+            // Our own index cache is empty, so download the repository's index first.
             helm(&["repo".into(), "update".into(), index_flag, name.into()], trust).await?;
             format!("{name}/{}", self.name)
         } else {

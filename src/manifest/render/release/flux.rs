@@ -62,8 +62,11 @@ pub(super) fn read_kustomization(
     let installs = path.clone().and_then(|path| reader.folder(path)).map(Installs::Manifests);
     let mut declaration = declare(kustomization, installs, &options.trust);
 
+    // `declare` has guessed the folder from `spec.path` alone. Replace that with the checked path,
+    // or with nothing if the path is not in this repository.
     declaration.folders.clear();
     if let Ok(path) = path {
+        // Without a kustomization, the `.sourceignore` files decide which files are applied.
         if files::kustomization_in(&path, options.root()).is_none() {
             declaration.referred_paths.extend(source_ignore::files_above(&path, options.root()));
         }
@@ -100,6 +103,7 @@ fn find_referred(
     repository::find_object(sets, from, kind, namespace, name, options)
 }
 
+/// Reads one Flux `Kustomization`, and records the files that this takes.
 struct FluxKustomizationReader<'o> {
     kustomization: &'o Object,
     sets: &'o [&'o [Object]],
@@ -119,8 +123,9 @@ impl FluxKustomizationReader<'_> {
             ));
         }
 
-        // Every source has a root folder, so a path that names the root may well mean another
-        // repository. `flux bootstrap` calls this repository `flux-system`.
+        // `path: ./` exists in every repository, so it may well mean another one. It counts as ours
+        // if the source is `flux-system`, as `flux bootstrap` names this repository, or if our root
+        // has a kustomization.
         let spec_path = text(&kustomization.json, "/spec/path");
         let is_root = spec_path.trim_matches(['.', '/']).is_empty();
         let is_bootstrapped = kustomization.str_at("/spec/sourceRef/name") == Some("flux-system");
@@ -141,8 +146,8 @@ impl FluxKustomizationReader<'_> {
         let kustomization = self.kustomization;
         let spec = &kustomization.json["spec"];
 
-        // An error of the search is ignored, because each of several clusters may have a source of
-        // this name. Those sources are then assumed to follow a branch.
+        // The search fails if, say, the clusters `staging` and `prod` each have a source of this
+        // name. That error is ignored, and the source is assumed to follow a branch.
         if spec["sourceRef"]["kind"] == "GitRepository"
             && let Ok(Some(git_repository)) = self.find(&spec["sourceRef"])
         {
@@ -204,6 +209,7 @@ fn check_revision(git_repository: &Object) -> Result<(), String> {
     Ok(())
 }
 
+/// Reads one `HelmRelease`, and records the files that this takes.
 struct HelmReleaseReader<'o> {
     helm_release: &'o Object,
     set: &'o [Object],
@@ -215,6 +221,8 @@ struct HelmReleaseReader<'o> {
 impl HelmReleaseReader<'_> {
     fn release(&mut self) -> Result<Release, String> {
         let object = self.helm_release;
+        // `chartRef` names a HelmChart or an OCIRepository. Without it, the chart is written
+        // inline.
         let mut release = match object.at("/spec/chartRef") {
             Some(reference) if reference["kind"] == "HelmChart" => {
                 let chart = self.require(reference)?;
@@ -320,7 +328,8 @@ impl HelmReleaseReader<'_> {
         values::checked_path(path, &self.options.trust)
     }
 
-    /// Adds the values that one entry of `valuesFrom` gives to a release.
+    /// Adds the values that one entry of `valuesFrom` gives to a release. With a `targetPath`, the
+    /// entry is the one value at that path. Without one, it is a whole values file.
     fn add_values_from(&mut self, reference: &Value, release: &mut Release) -> Result<(), String> {
         let key = reference["valuesKey"].as_str().unwrap_or("values.yaml");
         let target_path = reference["targetPath"].as_str();
@@ -339,6 +348,8 @@ impl HelmReleaseReader<'_> {
                     place: None,
                 });
             }
+            // An optional object may be absent. If it is found, but its entry is missing or
+            // encrypted, that is still an error.
             (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => {
                 release.lacks_values_source = true;
             }
@@ -364,6 +375,7 @@ impl ValuesEntry {
             candidates.into_iter().find(|json_pointer| object.at(json_pointer).is_some())?;
         let value = object.at(&json_pointer)?;
 
+        // In a Secret that SOPS has encrypted, `data` holds `ENC[…]` and not base64.
         let is_encoded = object.kind() == "Secret"
             && json_pointer.starts_with("/data")
             && object.at("/sops").is_none();
@@ -442,6 +454,7 @@ fn oci_chart(oci_repository: &Object) -> Remote {
         None => url.to_owned(),
     };
     let version = match spec["ref"]["semver"].as_str().or(spec["ref"]["tag"].as_str()) {
+        // An empty version means the newest.
         Some("latest") | None => "",
         Some(version) => version,
     };

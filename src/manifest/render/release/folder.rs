@@ -2,6 +2,7 @@
 //! the declaration changes their objects.
 //!
 //! The declaration is the Flux `Kustomization` or the Argo CD `Application` that names the folder.
+//! Its *overlay* is the kustomize fields that it adds, such as `patches` and `images`.
 
 use super::{render::set_default_namespace, source_ignore::SourceIgnore, variables::Variables};
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
         trust::Trust,
     },
     manifest::{
-        ManifestError, Object,
+        ManifestError, Object, Place,
         object::{
             files,
             json::{list, text},
@@ -61,40 +62,53 @@ impl AppliedFolder {
         !self.overlay.is_empty() || !self.variables.is_empty()
     }
 
-    /// Whether the folder must be read for its declaration even if its files were read already.
+    /// Whether applying the folder as declared may give other objects than reading it on its own.
+    /// It must then be built for the declaration.
     pub(in crate::manifest) fn differs_from_files(&self) -> bool {
         if self.changes_objects() {
             return true;
         }
-        let is_declared_within = self.overlay.0.place.file.starts_with(&self.path);
+        // A folder may hold its own declaration, as the one that `flux bootstrap` creates does.
+        let is_declared_within = self.declaration_place().file.starts_with(&self.path);
         if is_declared_within {
             return false;
         }
         if self.namespace.is_some() {
             return true;
         }
-        // Flux lets a kustomization read files outside its folder.
+        // Flux lets a kustomization read a file such as `../redis.yaml`. On its own, kustomize
+        // refuses that.
         self.tool == GitOpsTool::Flux && self.has_text(|text| text.contains("../"))
+    }
+
+    /// Returns where the declaration is written.
+    fn declaration_place(&self) -> &Place {
+        &self.overlay.0.place
+    }
+
+    /// Returns the overlay's kustomize fields as JSON.
+    fn overlay_fields(&self) -> &Value {
+        &self.overlay.0.json
     }
 
     /// Returns a text that is equal for declarations that make the same objects of the same files.
     pub(in crate::manifest) fn identity(&self) -> String {
         let fields = (&self.path, &self.namespace, &self.tool, &self.variables);
-        format!("{fields:?}{}", self.overlay.0.json)
+        format!("{fields:?}{}", self.overlay_fields())
     }
 
     /// Returns the folders of the kustomize components that the declaration adds.
     pub(in crate::manifest) fn components(&self) -> impl Iterator<Item = PathBuf> {
-        list(&self.overlay.0.json, "/components")
+        list(self.overlay_fields(), "/components")
             .iter()
             .map(|entry| files::normalize_path(&self.path.join(text(entry, ""))))
     }
 
     /// Removes the components that do not exist, as `ignoreMissingComponents` asks.
     pub(super) fn drop_missing_components(&mut self) {
-        let root = self.trust.root();
+        let base_folder = self.trust.root();
         if let Some(components) = self.overlay.entries_mut("components") {
-            components.retain(|entry| self.path.join(text(entry, "")).under(root).exists());
+            components.retain(|entry| self.path.join(text(entry, "")).under(base_folder).exists());
         }
     }
 
@@ -103,29 +117,31 @@ impl AppliedFolder {
     /// If the folder has no kustomization, Flux takes the YAML files at any depth, and builds each
     /// subfolder that has one. It renders no chart.
     pub(in crate::manifest) fn plan(&self) -> Result<RenderPlan, ManifestError> {
-        let root = self.trust.root();
+        let base_folder = self.trust.root();
         let path = Path::new(".").join(&self.path);
-        if files::kustomization_in(&path, root).is_some() {
+        if files::kustomization_in(&path, base_folder).is_some() {
             return Ok(RenderPlan { kustomizations: vec![path], ..RenderPlan::default() });
         }
-        if path.under(root).is_file() {
+        if path.under(base_folder).is_file() {
             return Ok(RenderPlan { files: vec![path], ..RenderPlan::default() });
         }
 
         let filters = FileFilters::for_tool(&self.tool);
-        let mut tree = files::walk_filtered(&path, root, |entry, is_folder| {
+        let mut tree = files::walk_filtered(&path, base_folder, |entry, is_folder| {
             let is_wanted = is_folder || self.applies_file(entry, &filters);
-            is_wanted && !is_excluded_from_walk(entry, root)
+            is_wanted && !is_excluded_from_walk(entry, base_folder)
         })?;
 
         match self.tool {
             GitOpsTool::Flux => {
                 let mut source_ignore = SourceIgnore::default();
                 tree.kustomizations.retain(|folder| {
-                    !is_component(folder, root) && !source_ignore.ignores(folder, root)
+                    !is_component(folder, base_folder)
+                        && !source_ignore.ignores(folder, base_folder)
                 });
-                tree.files.retain(|file| !source_ignore.ignores(file, root));
+                tree.files.retain(|file| !source_ignore.ignores(file, base_folder));
             }
+            // Argo CD builds no kustomizations in the subfolders of a plain folder.
             GitOpsTool::ArgoCd(_) => tree.kustomizations.clear(),
         }
         Ok(RenderPlan {
@@ -138,6 +154,7 @@ impl AppliedFolder {
     /// Whether the tool applies a file of a folder that has no kustomization.
     fn applies_file(&self, file: &Path, filters: &FileFilters) -> bool {
         let GitOpsTool::ArgoCd(directory) = &self.tool else {
+            // Flux applies every YAML file.
             return file
                 .extension()
                 .is_some_and(|extension| extension == "yaml" || extension == "yml");
@@ -161,10 +178,10 @@ impl AppliedFolder {
             return Ok(None);
         }
 
-        let root = self.trust.root();
+        let base_folder = self.trust.root();
         let folder = Path::new(".").join(&self.path);
-        let mut kustomization = if files::kustomization_in(&folder, root).is_some() {
-            let Some(own) = Kustomization::read(&folder, root)? else { return Ok(None) };
+        let mut kustomization = if files::kustomization_in(&folder, base_folder).is_some() {
+            let Some(own) = Kustomization::read(&folder, base_folder)? else { return Ok(None) };
             own
         } else {
             self.generate_kustomization(folder, plan)
@@ -176,38 +193,39 @@ impl AppliedFolder {
         {
             let object = &mut kustomization.object;
             pointer::set(&mut object.json, "/namespace", namespace.into());
-            object.places.insert("/namespace".into(), self.overlay.0.place.clone());
+            object.places.insert("/namespace".into(), self.declaration_place().clone());
         }
         Ok(Some(kustomization))
     }
 
     /// Makes a kustomization whose resources are the manifests and kustomizations of a plan.
     fn generate_kustomization(&self, folder: PathBuf, plan: &RenderPlan) -> Kustomization {
-        let root = self.trust.root();
-        let manifests = plan.files.iter().filter(|file| may_be_manifest(file, root));
+        let base_folder = self.trust.root();
+        let manifests = plan.files.iter().filter(|file| may_be_manifest(file, base_folder));
         let resources: Vec<String> = manifests
             .chain(&plan.kustomizations)
             .map(|path| files::relative(&folder, path).display().to_string())
             .collect();
-        let object = Object::made(json!({ "resources": resources }), self.overlay.0.place.clone());
-        Kustomization { folder, root: root.clone(), object }
+        let object =
+            Object::made(json!({ "resources": resources }), self.declaration_place().clone());
+        Kustomization { folder, root: base_folder.clone(), object }
     }
 
     /// Returns the files that building the folder reads. Those that cannot be read are left out,
     /// because loading reports them.
     pub(in crate::manifest) fn files(&self) -> BTreeSet<PathBuf> {
-        let root = self.trust.root();
+        let base_folder = self.trust.root();
         let plan = self.plan().unwrap_or_default();
         let components = self.components().filter(|path| self.trust.is_inside_repository(path));
 
         let mut paths = BTreeSet::new();
         for folder in plan.kustomizations.into_iter().chain(components) {
-            for kustomization in Kustomization::read_all(&folder, root).unwrap_or_default() {
+            for kustomization in Kustomization::read_all(&folder, base_folder).unwrap_or_default() {
                 paths.extend(kustomization.references());
                 paths.insert(kustomization.object.place.file.to_path_buf());
             }
         }
-        paths.retain(|path| path.under(root).is_file());
+        paths.retain(|path| path.under(base_folder).is_file());
 
         paths.extend(plan.files.iter().map(|file| files::normalize_path(file)));
         paths
@@ -215,20 +233,21 @@ impl AppliedFolder {
 
     /// Whether the text of one of the folder's [`Self::files`] satisfies `predicate`.
     pub(in crate::manifest) fn has_text(&self, predicate: impl Fn(&str) -> bool) -> bool {
-        let root = self.trust.root();
+        let base_folder = self.trust.root();
         self.files()
             .iter()
-            .any(|file| files::read_text(file, root).is_ok_and(|text| predicate(&text)))
+            .any(|file| files::read_text(file, base_folder).is_ok_and(|text| predicate(&text)))
     }
 
     /// Whether building the folder may give a Redis. In doubt, the answer is yes.
     pub(in crate::manifest) fn may_lead_to_redis(&self) -> bool {
         may_lead_to_redis(&self.path, self.trust.root())
             || self.components_may_lead_to_redis()
-            || mentions_redis(&self.overlay.0.json.to_string())
+            || mentions_redis(&self.overlay_fields().to_string())
             || self.uses_redis_variable()
     }
 
+    /// A component outside the repository is not read, so it may hold anything.
     fn components_may_lead_to_redis(&self) -> bool {
         self.components().any(|component| {
             !self.trust.is_inside_repository(&component)
@@ -236,6 +255,7 @@ impl AppliedFolder {
         })
     }
 
+    /// Whether a file uses a Flux variable whose value mentions Redis, as `image: ${IMAGE}` may.
     fn uses_redis_variable(&self) -> bool {
         self.variables
             .names_with_redis_value()
@@ -245,6 +265,8 @@ impl AppliedFolder {
     /// Puts the folder's objects into the target namespace, if the declaration has one.
     pub(in crate::manifest) fn apply_namespace(&self, objects: &mut [Object]) {
         let Some(namespace) = self.namespace.as_deref() else { return };
+        // Flux overrides each object's own namespace, so remove those before the default is filled
+        // in. It also renames a Namespace object to the target.
         if self.tool == GitOpsTool::Flux {
             for object in objects.iter_mut() {
                 pointer::remove(&mut object.json, "/metadata/namespace");
@@ -281,22 +303,22 @@ impl FileFilters {
 }
 
 /// Whether a file or folder belongs to development tools, or lies directly in a kustomization or a
-/// chart.
-fn is_excluded_from_walk(entry: &Path, root: &BaseFolder) -> bool {
+/// chart. The content of those is not applied file by file.
+fn is_excluded_from_walk(entry: &Path, base_folder: &BaseFolder) -> bool {
     if is_tool_file(&entry.file_name().unwrap_or_default().to_string_lossy()) {
         return true;
     }
     let Some(parent) = entry.parent() else { return false };
-    files::kustomization_in(parent, root).is_some()
-        || parent.join("Chart.yaml").under(root).is_file()
+    files::kustomization_in(parent, base_folder).is_some()
+        || parent.join("Chart.yaml").under(base_folder).is_file()
 }
 
-fn is_component(folder: &Path, root: &BaseFolder) -> bool {
-    let Ok(Some(kustomization)) = Kustomization::read(folder, root) else { return false };
+fn is_component(folder: &Path, base_folder: &BaseFolder) -> bool {
+    let Ok(Some(kustomization)) = Kustomization::read(folder, base_folder) else { return false };
     kustomization.object.kind() == "Component"
 }
 
 /// Whether a file has an `apiVersion`, or cannot be read.
-fn may_be_manifest(file: &Path, root: &BaseFolder) -> bool {
-    files::read_text(file, root).ok().is_none_or(|text| text.contains("apiVersion"))
+fn may_be_manifest(file: &Path, base_folder: &BaseFolder) -> bool {
+    files::read_text(file, base_folder).ok().is_none_or(|text| text.contains("apiVersion"))
 }

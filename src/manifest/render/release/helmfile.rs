@@ -1,7 +1,7 @@
-//! Reads the releases of a helmfile that uses no templates.
+//! Reads the releases of a helmfile, a file that lists Helm releases for the tool of the same name.
 //!
-//! Only helmfile can evaluate its templates and some fields of a release. Such a file or release is
-//! returned with the reason why it cannot be rendered.
+//! Only that tool can evaluate a helmfile's templates and some fields of a release. Such a file or
+//! release is returned with the reason why it cannot be rendered.
 
 use super::{
     ChartSource, Installs, Release, ReleaseDeclaration, Remote,
@@ -105,12 +105,19 @@ pub(super) fn read(file: &Path, trust: &Trust) -> Vec<ReleaseDeclaration> {
 
 /// Returns one declaration that stands for a whole helmfile whose releases cannot be read.
 fn unreadable_helmfile(content: &str, place: Place, trust: &Trust) -> ReleaseDeclaration {
+    // The declaration is named after the file, and its content is the file's text as one string.
     let name = place.to_string();
     let whole_file = Object::made(content.into(), place);
     let reason = format!("it is a template or no valid YAML; {REMEDY}");
 
-    let mut declaration =
-        ReleaseDeclaration::new("helmfile", &name, &whole_file, "", Err(reason), trust);
+    let mut declaration = ReleaseDeclaration::new(
+        "helmfile",
+        &name,
+        &whole_file,
+        /* declaration_pointer */ "",
+        Err(reason),
+        trust,
+    );
     declaration.suggests_redis = mentions_redis(content);
     declaration
 }
@@ -158,6 +165,8 @@ fn chart_source(
         return Ok(ChartSource::Local(path_beside(document, chart, trust)?));
     }
 
+    // In `bitnami/redis`, the first part may name an entry of the helmfile's `repositories`. It is
+    // then replaced with that entry's URL.
     let mut remote = Remote::from_reference(chart, text(entry, "/version"));
     let listed = repositories.iter().find(|repository| repository["name"] == remote.repository);
     if let Some(repository) = listed {

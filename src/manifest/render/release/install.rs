@@ -32,7 +32,9 @@ use tokio::sync::Mutex;
 /// How many releases are pulled and rendered at the same time.
 const MAX_CONCURRENT_RELEASES: usize = 8;
 
-/// The beginning of the error for a release whose Redis would replace that of another release.
+/// The beginning of the error for a *clash*: a release whose Redis has the same name as that of
+/// another release, and would replace it. Errors are plain texts here, so a clash is recognised by
+/// these words.
 const CLASH_MESSAGE_START: &str = "another release has the same";
 
 /// The results of rendering the releases of one manifest set.
@@ -43,7 +45,7 @@ pub(crate) struct Releases {
     /// Whether a kustomization built a part of the set.
     pub(crate) is_kustomized: bool,
     pub(super) installed: Vec<InstalledRelease>,
-    /// The releases and other things that may be a Redis and cannot run.
+    /// The releases and objects that may have a Redis and cannot be tested.
     pub(crate) untested: Vec<Untested>,
     /// The releases that cannot be rendered and mention no Redis.
     pub(crate) left_out: Vec<Untested>,
@@ -51,14 +53,16 @@ pub(crate) struct Releases {
     pub(crate) declared: BTreeSet<ReleaseSummary>,
     /// The objects that each declared release applies.
     pub(crate) owned: Vec<OwnedObjects>,
-    /// The values and files that got a stand-in, each with the location that needs it. The keys do
-    /// not change when folders move.
+    /// The values and files that got a stand-in, each with the location that needs it. A key reads
+    /// `the value auth.user of the chart shop`. It has no path, so it stays the same when folders
+    /// move.
     pub(crate) stand_ins: BTreeMap<String, Place>,
     /// The charts and values files in the checkout that declared releases use.
     pub(crate) used_paths: BTreeSet<PathBuf>,
-    /// The kustomizations, charts and files that were read for the folders of declared releases.
+    /// The kustomizations, charts and files that were read while building the folders that Flux or
+    /// Argo CD applies.
     pub(in crate::manifest) followed_paths: BTreeSet<PathBuf>,
-    /// The other files that declarations refer to.
+    /// Other files that a declaration depends on, such as one with the ConfigMap of its values.
     pub(in crate::manifest) referred_paths: BTreeSet<PathBuf>,
     /// The folders that could not be read, each with the kind and name of its release.
     pub(in crate::manifest) unread_folders: Vec<(AppliedFolder, String)>,
@@ -91,6 +95,8 @@ impl InstalledRelease {
         let mut prepared = PreparedRelease::load(release, options).await?;
         let set = prepared.install().await?;
 
+        // The chart gave no Redis, but a missing file such as `secrets.yaml` may have set
+        // `redis.enabled: true`. So the result does not show that there is none.
         if let Some(file) = prepared.ignored_files.first()
             && prepared.may_run_redis()
             && !has_server(&set)
@@ -115,10 +121,11 @@ impl InstalledRelease {
             return None;
         }
 
-        // A declaration has all the values that its tool will use.
-        let has_all_values = self.place.is_some()
-            && !release.lacks_values_source
-            && self.prepared.ignored_files.is_empty();
+        // If a file declares the release and all its values were read, the real deployment lacks
+        // the required value too.
+        let is_declared = self.place.is_some();
+        let has_all_values =
+            is_declared && !release.lacks_values_source && self.prepared.ignored_files.is_empty();
         let remedy = if has_all_values {
             "add it to the values of the release"
         } else if self.prepared.has_no_values() {
@@ -137,14 +144,16 @@ impl InstalledRelease {
 
     /// Returns the keys of all values that got a stand-in.
     fn stand_in_keys(&self, release: &Release) -> Vec<String> {
-        // Among the release's own `--set` values, only a made-up password has no location.
+        // A password that a Flux release takes from an unreadable Secret is made up earlier, as a
+        // `--set` value. It is the only kind of `--set` value of a release without a location.
         let passwords = release.set.iter().filter(|set| set.place.is_none());
         let password_keys =
             passwords.map(SetValue::key_and_value).map(|(key, _value)| key.to_owned());
         password_keys.chain(self.prepared.stand_ins.keys()).collect()
     }
 
-    /// Returns the objects, with those of a pulled chart located at the declaration of the release.
+    /// Returns the objects, each with a location in the checkout. The templates of a pulled chart
+    /// are not there, so its objects get the line that declares the release.
     fn objects_located_in_checkout(&self) -> Vec<Object> {
         let root = self.prepared.trust.root();
         let mut objects = Vec::new();
@@ -194,6 +203,8 @@ impl ReleaseDeclaration {
         is_within_selected: bool,
         options: &ChartOptions,
     ) -> bool {
+        // `only` is the list of `--release`, and `rendered` is that of `gate`. An empty list allows
+        // all.
         let is_allowed_by = |names: &[String]| names.is_empty() || names.contains(&self.name);
         (is_within_selected || is_allowed_by(&options.only)) && is_allowed_by(&options.rendered)
     }
@@ -247,6 +258,7 @@ impl Releases {
 
         for file in &prepared.ignored_files {
             remarks.push(format!("{} {}", file.display(), ignore::IGNORED_SECRETS_REMARK));
+            // The result depends on the `.gitignore` that excuses the missing file.
             self.referred_paths.extend(ignore::gitignores(file, prepared.trust.root()));
             let name = file.file_name().unwrap_or_default().display();
             self.stand_ins.insert(format!("the file {name} of the chart {chart}"), place.clone());
@@ -270,7 +282,8 @@ impl Releases {
         let (installed, mut set) = InstalledRelease::render(release, None, options).await?;
         let subject = format!("chart {}", installed.prepared.chart.name());
 
-        if let Some(reason) = self.add(installed, release, &mut set)
+        let untested_reason = self.add(installed, release, &mut set);
+        if let Some(reason) = untested_reason
             && has_server(&set)
         {
             self.untested.push(Untested {
@@ -362,13 +375,13 @@ impl Releases {
         self.installed.iter().flat_map(|installed| &installed.prepared.second_documents)
     }
 
-    /// Renders the declared charts and adds their objects to `target`. `sibling_objects` are the
-    /// other objects of the manifest set that has the declarations.
+    /// Renders the declared charts and adds their objects to `combined_set`. `sibling_objects` are
+    /// the other objects of the manifest set that has the declarations.
     pub(in crate::manifest) async fn install_declared(
         &mut self,
         declarations: &[&ReleaseDeclaration],
         sibling_objects: &[Object],
-        target: &mut ManifestSet,
+        combined_set: &mut ManifestSet,
         options: &LoadOptions,
     ) {
         let results: Vec<_> = stream::iter(0..declarations.len())
@@ -379,44 +392,53 @@ impl Releases {
 
         for (declaration, result) in declarations.iter().zip(results) {
             let Some(result) = result else { continue };
-            let result = result
-                .and_then(|(installed, set)| Ok((installed, Self::without_clash(set, target)?)));
+            let result = result.and_then(|(installed, set)| {
+                Ok((installed, Self::without_clash(set, combined_set)?))
+            });
 
             match result {
                 Ok((installed, set)) => {
-                    self.add_declared(declaration, installed, set, sibling_objects, target);
+                    self.add_declared(declaration, installed, set, sibling_objects, combined_set);
                 }
+                // For example, an operator's chart cannot be pulled. Its name mentions Redis, but
+                // it runs none, so it is not reported as untested.
                 Err(reason)
                     if !reason.contains(CLASH_MESSAGE_START)
                         && runs_no_redis(declaration, options) =>
                 {
-                    self.leave_out_without_redis(declaration, sibling_objects, &reason, target);
+                    self.leave_out_without_redis(
+                        declaration,
+                        sibling_objects,
+                        &reason,
+                        combined_set,
+                    );
                 }
-                Err(reason) => self.leave_out(declaration, sibling_objects, &reason, target),
+                Err(reason) => self.leave_out(declaration, sibling_objects, &reason, combined_set),
             }
         }
     }
 
-    /// Stores a declared chart that was rendered, and adds its objects to `target`.
+    /// Stores a declared chart that was rendered, and adds its objects to `combined_set`.
     fn add_declared(
         &mut self,
         declaration: &ReleaseDeclaration,
         installed: InstalledRelease,
         mut set: ManifestSet,
         sibling_objects: &[Object],
-        target: &mut ManifestSet,
+        combined_set: &mut ManifestSet,
     ) {
         let Ok(Installs::Chart(release)) = &declaration.installs else { return };
-        if let Some(reason) = self.add(installed, release, &mut set) {
+        let untested_reason = self.add(installed, release, &mut set);
+        if let Some(reason) = untested_reason {
             if has_server(&set) {
                 self.untested.push(untested_release(declaration, sibling_objects, &reason));
             } else {
-                self.leave_out_without_redis(declaration, sibling_objects, &reason, target);
+                self.leave_out_without_redis(declaration, sibling_objects, &reason, combined_set);
             }
         }
 
         self.owned.extend(declaration.owned_objects(&set.objects, &[]));
-        target.append(set);
+        combined_set.append(set);
     }
 
     /// Records a release whose folder cannot be read or built.
@@ -428,7 +450,8 @@ impl Releases {
         reason: &str,
         set: &mut ManifestSet,
     ) {
-        // Our messages give their remedy after a semicolon.
+        // Our messages give their remedy after a semicolon. One is added if there is none and the
+        // declaration changes the folder, such as by patches, because either may be at fault.
         let has_remedy = reason.contains("; ");
         let remedy = if folder.overlay.is_empty() || has_remedy {
             ""
@@ -480,8 +503,9 @@ impl Releases {
         self.untested.iter().any(|untested| untested.reason.contains(CLASH_MESSAGE_START))
     }
 
-    /// Returns the objects of a release, unless its Redis would replace an earlier one. That
-    /// happens when one folder has two environments.
+    /// Returns the objects of a release, or an error if its Redis would replace one of `earlier`.
+    /// That happens when one folder has the releases of two environments. A release that only
+    /// repeats objects of `earlier` is no clash.
     pub(in crate::manifest) fn without_clash(
         set: ManifestSet,
         earlier: &ManifestSet,

@@ -82,10 +82,11 @@ pub(crate) struct ChartOptions {
     pub(crate) name: Option<String>,
     /// The namespace for a chart that no file declares.
     pub(crate) namespace: Option<String>,
-    /// The names of the declared releases to render. If it is empty, all are rendered.
+    /// The arguments of `--release`: the declared releases to render, together with all that are
+    /// nested in them. If it is empty, all are rendered.
     pub(crate) only: Vec<String>,
-    /// The only releases that `gate` renders when it compares two versions. Unlike `only`, it also
-    /// names the releases that are nested in a release.
+    /// A second filter, which `gate` sets when it compares two versions. Unlike in `only`, a nested
+    /// release must be listed itself. If it is empty, all are rendered.
     pub(crate) rendered: Vec<String>,
     /// Manifests that may hold the ConfigMaps and Secrets of `valuesFrom`.
     pub(crate) with: Vec<PathBuf>,
@@ -122,8 +123,8 @@ pub(in crate::manifest) struct Release {
     set: Vec<SetValue>,
     /// Whether the first entries of `values` replace the chart's `values.yaml`.
     replaces_defaults: bool,
-    /// Whether the deployment tool applies the output of `helm template`. An installation and an
-    /// upgrade are then alike.
+    /// Whether the deployment tool applies the output of `helm template`, as Argo CD and kustomize
+    /// do. The templates then cannot tell an upgrade from an installation.
     is_templated: bool,
     /// Whether the deployment tool is configured to leave the Secrets in the cluster unchanged.
     keeps_secrets: bool,
@@ -174,6 +175,7 @@ pub(crate) fn is_chart_reference(name: &str, has_version: bool, root: &BaseFolde
 
     let Some((repository, chart)) = name.split_once('/') else { return false };
     let has_two_parts = !chart.contains('/') && !repository.is_empty();
+    // If the folder `deploy` exists, `deploy/redis` is a path and no reference.
     if !has_two_parts || Path::new(repository).under(root).exists() {
         return false;
     }
@@ -183,9 +185,8 @@ pub(crate) fn is_chart_reference(name: &str, has_version: bool, root: &BaseFolde
 /// Whether the name or the folder of a file suggests that it holds values for a chart.
 pub(in crate::manifest) fn is_values_file(file: &Path, root: &BaseFolder) -> bool {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
-    has_word_values(&stem)
-        || file.with_file_name("").ends_with("values")
-        || chart_of_values(file, root).is_some()
+    let is_in_values_folder = file.with_file_name("").ends_with("values");
+    has_word_values(&stem) || is_in_values_folder || chart_of_values(file, root).is_some()
 }
 
 /// Returns the folder of the chart for which a file has the values of one environment, such as
@@ -200,6 +201,7 @@ pub(in crate::manifest) fn chart_of_values<'f>(
     let folder = file.parent()?;
     let stem = file.file_stem()?.to_string_lossy();
 
+    // `values.yaml` and `values.schema.json` belong to the chart itself.
     let is_values_variant = stem != "values" && stem != "values.schema" && has_word_values(&stem);
     let chart = if ENVIRONMENT_FOLDERS.iter().any(|name| folder.ends_with(name)) {
         folder.parent()?
@@ -328,10 +330,12 @@ impl Release {
             return true;
         }
 
-        // A key such as `redis-ha` may be only one of the chart's ways to run Redis.
+        // Only a key that is exactly the product's name, such as `redis`, shows that Redis is off.
+        // With `redis-ha.enabled: false` alone, the chart may still run another Redis.
         let has_redis_key = values::leaves(&user_values)
             .keys()
             .any(|json_pointer| json_pointer.to_lowercase().split('/').any(is_redis));
+        // Any Redis that is left in the values after this may be running.
         values::remove_absent_redis(&mut user_values);
 
         let image = user_values["image"].to_string();

@@ -31,7 +31,7 @@ pub(crate) struct OwningRelease {
     pub(crate) key: ObjectKey,
     /// The cluster into which it installs; empty for the cluster that has the declaration.
     pub(crate) cluster: String,
-    /// `None` for a chart that kustomize only renders.
+    /// The tool that applies the objects. `None` for a chart that kustomize only renders.
     tool: Option<Deployer>,
     /// Whether deleting the declaration deletes the objects that it has installed.
     cascades: bool,
@@ -41,7 +41,8 @@ pub(crate) struct OwningRelease {
     is_automated: bool,
     /// The sync options that an Argo CD Application sets for all its objects.
     sync_options: Vec<String>,
-    /// Flux uninstalls a HelmRelease if one of these settings changes.
+    /// The settings that identify the Helm release, such as its name and namespace. Flux uninstalls
+    /// a HelmRelease if one of them changes. Empty for other kinds.
     target: Vec<TargetSetting>,
     /// Whether a HelmRelease asks for an upgrade in place when the name of its chart changes.
     takes_new_chart_name: bool,
@@ -111,7 +112,9 @@ impl Deployer {
         match declaration_kind {
             "Kustomization" => Some(Self::Flux),
             "Application" => Some(Self::ArgoCd),
+            // An entry of `helmCharts` in a kustomization is only rendered.
             "chart" => None,
+            // This is a Flux `HelmRelease` or a `release` of helmfile.
             _ => Some(Self::Helm),
         }
     }
@@ -197,6 +200,7 @@ impl OwningRelease {
             cluster: target_cluster(declaration),
             tool: Deployer::for_kind(kind),
             cascades: deletion_cascades(kind, declaration),
+            // Only a Flux Kustomization has this field. The other kinds count as pruning.
             prunes: spec["prune"] != false,
             is_automated: kind != "Application" || spec["syncPolicy"]["automated"]["prune"] == true,
             sync_options,
@@ -239,7 +243,7 @@ impl OwningRelease {
             }
         }
 
-        // Prefer a removal that does not depend on the version of the tool.
+        // Prefer a removal that does not depend on the version of the tool. `false` sorts first.
         removals.into_iter().min_by_key(|removal| removal.kept_by_versions.is_some())
     }
 
@@ -255,6 +259,7 @@ impl OwningRelease {
 
         let removal = match declaration_removal {
             Some(removal) => removal,
+            // The declaration is still there after the change.
             None if successor.is_some() => return None,
             None => ObjectRemoval::because(format!("{self} is renamed or removed")),
         };
@@ -319,13 +324,14 @@ fn deletion_cascades(kind: &str, declaration: &Object) -> bool {
     let spec = &declaration.json["spec"];
     match kind {
         "HelmRelease" | "Kustomization" if spec["suspend"] == true => false,
-        // helmfile uninstalls a release for `installed: false`. Otherwise Helm refuses to give its
-        // objects to another release.
+        // `release` is that of helmfile, which uninstalls it for `installed: false`. A renamed one
+        // has to be uninstalled too, because Helm refuses to give its objects to another release.
         "HelmRelease" | "release" => true,
         "Kustomization" => match spec["deletionPolicy"].as_str() {
             None | Some("MirrorPrune") => spec["prune"] == true,
             Some(policy) => policy != "Orphan",
         },
+        // An Argo CD Application deletes its objects only if it has this finalizer.
         _ => {
             let finalizers = declaration.json["metadata"]["finalizers"].to_string();
             finalizers.contains("resources-finalizer.argocd.argoproj.io")
@@ -338,6 +344,8 @@ fn target_settings(
     release: &Release,
     root: &BaseFolder,
 ) -> Vec<TargetSetting> {
+    // No `storageNamespace` means the same as the HelmRelease's own namespace, so both get one
+    // value. That value cannot be empty, which would mean unknown.
     let storage_namespace = match helm_release.json["spec"]["storageNamespace"].as_str() {
         Some(namespace) if namespace != helm_release.namespace() => namespace,
         _ => "its own",
@@ -410,8 +418,9 @@ impl Object {
             return self.pruning_by(Deployer::Helm, "Helm");
         }
 
-        // Each `?` returns `None` if the object is protected against that tool.
-        self.pruning_by(Deployer::Flux, "a pruning apply")?;
+        // Each `?` returns `None` if the object is protected against that tool. The two removals
+        // differ only in their annotation, which is left out because the tool is unknown.
+        let _removal_by_flux = self.pruning_by(Deployer::Flux, "a pruning apply")?;
         let removal = self.pruning_by(Deployer::ArgoCd, "a pruning apply")?;
         Some(ObjectRemoval { keep_annotation: None, is_certain: false, ..removal })
     }
@@ -440,6 +449,7 @@ impl Object {
     }
 }
 
+/// Returns an annotation as JSON text, to search in it. A missing one gives `null`.
 fn annotation_json(object: &Object, name: &str) -> String {
     object.json["metadata"]["annotations"][name].to_string()
 }

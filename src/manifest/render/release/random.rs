@@ -13,15 +13,16 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// A value of a Secret counts as wholly random if its first bytes, this many, differ between the
-/// two renderings.
+/// A value of a Secret counts as a random password if the two renderings differ within this many
+/// bytes at its start. A URL with a random password in it begins alike in both, and does not count.
 const PASSWORD_PREFIX_LENGTH: usize = 4;
 
 /// A field whose text differs between two renderings.
 struct RandomField {
     object_index: usize,
     pointer: String,
-    /// Identifies the field. It is the same in every version of the chart.
+    /// The kind and name of the object, and the pointer. The replacement is derived from this text,
+    /// which is the same in every version of the chart.
     seed: String,
     is_secret: bool,
     /// Whether the object has the text in base64. `first` and `second` are decoded.
@@ -63,10 +64,13 @@ fn choose_replacements(fields: &[RandomField], generation: u8) -> BTreeMap<&str,
             .or_insert_with(|| text_from_seed(&seed, field.first.len()));
     }
 
+    // Then come single words, such as the suffix of `job-x7k2p`. Those that belong to a text with a
+    // replacement are skipped, so that a password is the same in its Secret and in a URL.
     for field in fields {
-        let known: Vec<&str> =
+        let already_replaced: Vec<&str> =
             replacements.keys().copied().filter(|random| field.first.contains(*random)).collect();
-        let new_words = field.differing_words().into_iter().filter(|word| !overlaps(word, &known));
+        let new_words =
+            field.differing_words().into_iter().filter(|word| !overlaps(word, &already_replaced));
         for (number, word) in new_words.enumerate() {
             let seed = format!("{generation} {} {number}", field.seed);
             replacements.entry(word).or_insert_with(|| text_from_seed(&seed, word.len()));
@@ -106,7 +110,8 @@ impl RandomField {
             .collect()
     }
 
-    /// Returns the first text with its random parts replaced. An annotation is replaced as a whole.
+    /// Returns the first text with its random parts replaced. An annotation, such as the checksum
+    /// of a random Secret, is replaced as a whole.
     fn stable_text(&self, replacements: &[(&str, String)], generation: u8) -> String {
         if self.pointer.contains("/metadata/annotations/") {
             return format!("random-{generation}");
@@ -114,6 +119,7 @@ impl RandomField {
 
         let mut text = self.first.clone();
         for (random, stable) in replacements {
+            // A text that both renderings have here is not random in this field.
             if self.first.contains(*random) && !self.second.contains(*random) {
                 text = text.replace(*random, stable);
             }
@@ -131,7 +137,7 @@ fn random_fields(index: usize, object: &Object, second_rendering: &Object) -> Ve
     let mut differing = Vec::new();
     collect_differing("", &object.json, &second_rendering.json, &mut differing);
 
-    // The name may be random too.
+    // If the name is random too, the object's position identifies it instead.
     let stable_name = if object.name() == second_rendering.name() {
         object.name().to_owned()
     } else {

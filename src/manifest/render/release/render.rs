@@ -33,7 +33,8 @@ use std::{
 
 /// Parts of the names of the template functions whose result differs at each call.
 const RANDOM_WORDS: [&str; 3] = ["rand", "uuidv4", "shuffle"];
-/// Other words by which a template may tell an upgrade from an installation.
+/// Words by which a template may give other objects in an upgrade than in an installation, even
+/// without random functions.
 const REVISION_WORDS: [&str; 6] =
     ["IsUpgrade", "IsInstall", "Revision", "-upgrade", "lookup", "now"];
 
@@ -59,7 +60,9 @@ pub(super) struct PreparedRelease {
     pub(super) stand_ins: ValueStandIns,
     /// The files of secret values that are missing because git ignores them.
     pub(super) ignored_files: Vec<PathBuf>,
+    /// Whether the deployment tool applies the output of `helm template`, as Argo CD does.
     is_templated: bool,
+    /// Whether the deployment tool leaves the Secrets in the cluster unchanged.
     keeps_secrets: bool,
     post_renderers: Vec<KustomizeOverlay>,
     pub(super) trust: Trust,
@@ -106,13 +109,14 @@ impl UserValues {
 
     fn add_text(&mut self, text: String, place: Place) -> Result<(), String> {
         let documents = values::documents(&text, &place)?;
+        // A file with several documents is merged first, because Helm 3 would read only the first.
         self.texts.push(values::merge_into_one_text(&documents).unwrap_or(text));
         if let Some(second) = documents.get(1) {
             self.second_documents.push(second.place.clone());
         }
 
         if documents.is_empty() {
-            // A fix may still add values to an empty file.
+            // Keep a null document for an empty file, so that a fix can add values to that file.
             self.documents.push(Object::made(Value::Null, place));
         } else {
             self.documents.extend(documents);
@@ -155,6 +159,7 @@ impl PreparedRelease {
             Some(name) => name.clone(),
             None => chart.name().to_lowercase().replace(['_', ' '], "-"),
         };
+        // Helm would take such a name for an option.
         if name.starts_with('-') {
             return Err(format!("{name} is no valid release name"));
         }
@@ -205,8 +210,12 @@ impl PreparedRelease {
 
     /// Renders an installation. Returns the objects in the order in which Helm installs them, each
     /// located in its template.
+    ///
+    /// If Helm fails for lack of a value, this adds stand-ins to `self`, which later renderings use
+    /// too.
     pub(super) async fn install(&mut self) -> Result<ManifestSet, String> {
-        // An empty password is likely set by the file of secrets that is left out.
+        // A file of secrets is missing. It probably sets the passwords that are still empty, so
+        // these get stand-ins.
         if !self.ignored_files.is_empty() {
             let merged_values = self.merged_values();
             self.stand_ins.put_passwords(&merged_values);
@@ -274,7 +283,8 @@ impl PreparedRelease {
         }
 
         match self.render(ReleaseRevision::Upgrade { live, is_upgrade: true }).await {
-            // Many charts refuse an upgrade unless they find a Secret, which may be in no file.
+            // Many charts refuse an upgrade unless `lookup` finds their Secret, which may be in no
+            // file. Try again without `--is-upgrade`.
             Err(_) if self.mentions(&["lookup"]) => {
                 self.render(ReleaseRevision::Upgrade { live, is_upgrade: false }).await.map(Some)
             }
@@ -319,6 +329,8 @@ impl PreparedRelease {
             let second_rendering = self.parse(&second_output, revision)?;
             let gets_new_secrets =
                 !matches!(revision, ReleaseRevision::Install) && !self.keeps_secrets;
+            // An installation gets the replacements of generation 0. An upgrade gets other ones, as
+            // it would get new random passwords.
             let generation = u8::from(gets_new_secrets);
             random::stabilise(&mut set.objects, &second_rendering.objects, generation);
         }
@@ -384,7 +396,8 @@ impl PreparedRelease {
         }
 
         for set_value in &self.set_values {
-            // A `--set` would win over the file with the changes.
+            // Leave out a `--set` of a changed value, because it would override the file with the
+            // changes.
             let is_changed = changes
                 .iter()
                 .any(|(json_pointer, _)| set_value.to_document().at(json_pointer).is_some());
@@ -429,6 +442,7 @@ impl PreparedRelease {
     ) -> Result<ManifestSet, String> {
         let mut set = self.parse(output, revision)?;
         let sources = TemplateSources::new(output, |name| {
+            // An object whose template is not found is located in `Chart.yaml`.
             self.chart.file(name).or_else(|| self.chart.file(Path::new("Chart.yaml")))
         });
 
@@ -448,6 +462,7 @@ impl PreparedRelease {
             .map_err(|error| self.explain_parse_error(&error))?;
 
         let hook_actions: &[&str] = match revision {
+            // A tool that applies the output of `helm template` does not tell the two apart.
             _ if self.is_templated => &["install", "upgrade"],
             ReleaseRevision::Install | ReleaseRevision::Trial => &["install"],
             ReleaseRevision::Sync | ReleaseRevision::Upgrade { .. } => &["upgrade"],

@@ -42,6 +42,7 @@ static REPOSITORY_OBJECTS: Mutex<BTreeMap<RepositoryKey, Arc<Vec<Object>>>> =
 struct RepositoryKey {
     /// The locations of the objects are relative to this folder.
     current_folder: PathBuf,
+    /// The top folder of the repository, which has `.git`.
     top: PathBuf,
     /// Whether reading was limited to the repository. Otherwise the objects may hold files from
     /// outside it, so the two cases must not share an entry.
@@ -50,39 +51,40 @@ struct RepositoryKey {
 
 /// Returns the folders above a file, from its own up to the top of its repository. Outside a
 /// repository they go up to the root of the file system.
-pub(super) fn folders_above(file: &Path, root: &BaseFolder) -> Vec<PathBuf> {
-    let depth = file.under(root).canonicalize().map_or(0, |real| real.components().count());
+pub(super) fn folders_above(file: &Path, base_folder: &BaseFolder) -> Vec<PathBuf> {
+    // A relative path can grow by `..` for ever, so the depth of the real path limits the walk.
+    let depth = file.under(base_folder).canonicalize().map_or(0, |real| real.components().count());
     let own_folder = file.parent().map(files::normalize_path);
-    std::iter::successors(own_folder, |folder| parent_in_repository(folder, root))
+    std::iter::successors(own_folder, |folder| parent_in_repository(folder, base_folder))
         .take(depth.saturating_sub(1))
         .collect()
 }
 
-fn parent_in_repository(folder: &Path, root: &BaseFolder) -> Option<PathBuf> {
-    if is_repository_top(folder, root) {
+fn parent_in_repository(folder: &Path, base_folder: &BaseFolder) -> Option<PathBuf> {
+    if is_repository_top(folder, base_folder) {
         None
     } else {
         Some(files::normalize_path(&folder.join("..")))
     }
 }
 
-fn is_repository_top(folder: &Path, root: &BaseFolder) -> bool {
-    folder.join(".git").under(root).exists()
+fn is_repository_top(folder: &Path, base_folder: &BaseFolder) -> bool {
+    folder.join(".git").under(base_folder).exists()
 }
 
 /// Resolves a path that the file `from` names. `None` if it does not exist.
 ///
 /// It is tried from the top of the repository first, and then from each folder on the way to the
 /// file. Outside a repository, the folder of the file comes first.
-pub(super) fn resolve_path(from: &Path, name: &str, root: &BaseFolder) -> Option<PathBuf> {
-    let mut folders = folders_above(from, root);
-    if folders.last().is_some_and(|top| is_repository_top(top, root)) {
+pub(super) fn resolve_path(from: &Path, name: &str, base_folder: &BaseFolder) -> Option<PathBuf> {
+    let mut folders = folders_above(from, base_folder);
+    if folders.last().is_some_and(|top| is_repository_top(top, base_folder)) {
         folders.reverse();
     }
     folders
         .iter()
         .map(|folder| files::normalize_path(&folder.join(name.trim_start_matches('/'))))
-        .find(|path| Path::new(".").join(path).under(root).exists())
+        .find(|path| Path::new(".").join(path).under(base_folder).exists())
 }
 
 /// Refuses a git revision that is unlikely to be this working tree: a commit, or a tag with a
@@ -90,6 +92,7 @@ pub(super) fn resolve_path(from: &Path, name: &str, root: &BaseFolder) -> Option
 pub(super) fn check_revision(revision: &str) -> Result<(), String> {
     let bytes = revision.as_bytes();
     let is_commit = bytes.len() >= MIN_COMMIT_LENGTH && bytes.iter().all(u8::is_ascii_hexdigit);
+    // A digit before a dot, as in `v1.2`.
     let has_version =
         bytes.windows(3).any(|window| matches!(window, [digit, b'.', _] if digit.is_ascii_digit()));
 
@@ -108,6 +111,7 @@ fn read_objects(paths: &[PathBuf], trust: &Trust) -> Vec<Object> {
     let mut objects = Vec::new();
     for file in paths {
         let Ok(text) = files::read_text(file, trust.root()) else { continue };
+        // `Generator:` is the end of `configMapGenerator:` and `secretGenerator:`.
         let is_worth_parsing =
             REFERABLE_KINDS.iter().any(|kind| text.contains(kind)) || text.contains("Generator:");
         if !is_worth_parsing {
@@ -218,8 +222,8 @@ fn unquote(value: &str) -> &str {
 }
 
 /// Returns the manifest files below a folder, or the path itself if it cannot be walked.
-fn files_at(path: &Path, root: &BaseFolder) -> Vec<PathBuf> {
-    let tree = files::walk_filtered(&Path::new(".").join(path), root, |entry, is_folder| {
+fn files_at(path: &Path, base_folder: &BaseFolder) -> Vec<PathBuf> {
+    let tree = files::walk_filtered(&Path::new(".").join(path), base_folder, |entry, is_folder| {
         !is_folder || !is_tool_folder(entry)
     });
     tree.map_or_else(|_| vec![path.to_owned()], |tree| tree.files)
@@ -327,20 +331,21 @@ pub(in crate::manifest) fn files_with_variables(from: &Path, trust: &Trust) -> B
 
 /// Returns the cached objects of the repository that has this file. Empty outside a repository.
 fn repository_objects(file: &Path, trust: &Trust) -> Arc<Vec<Object>> {
-    let root = trust.root();
-    let Some(top) = folders_above(file, root).pop().filter(|top| is_repository_top(top, root))
+    let base_folder = trust.root();
+    let Some(top) =
+        folders_above(file, base_folder).pop().filter(|top| is_repository_top(top, base_folder))
     else {
         return Arc::default();
     };
 
     let mut cache = REPOSITORY_OBJECTS.lock().unwrap_or_else(PoisonError::into_inner);
     let key = RepositoryKey {
-        current_folder: root.folder().unwrap_or_default(),
+        current_folder: base_folder.folder().unwrap_or_default(),
         top,
         is_confined: trust.is_confined(),
     };
     let objects = cache
         .entry(key)
-        .or_insert_with_key(|key| Arc::new(read_objects(&files_at(&key.top, root), trust)));
+        .or_insert_with_key(|key| Arc::new(read_objects(&files_at(&key.top, base_folder), trust)));
     Arc::clone(objects)
 }

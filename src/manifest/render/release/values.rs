@@ -95,7 +95,8 @@ impl SetValue {
         let written =
             entry["value"].as_str().map_or_else(|| entry["value"].to_string(), str::to_owned);
 
-        // Outside a list, every comma is escaped exactly once.
+        // `--set` splits at commas, except in a list such as `{a,b}`. So `a,b` becomes `a\,b`.
+        // Existing escapes are removed first, so that none is doubled.
         let is_list = written.starts_with('{');
         let value = if is_list { written } else { written.replace("\\,", ",").replace(',', "\\,") };
 
@@ -106,7 +107,8 @@ impl SetValue {
         }
     }
 
-    /// Returns a document that has only this value. List indices stay part of their key.
+    /// Returns a document that has only this value. A list index is not interpreted: `hosts[0]=a`
+    /// gives the key `hosts[0]`.
     pub(super) fn to_document(&self) -> Object {
         let (key, text) = self.key_and_value();
         let value = match serde_json::from_str::<Value>(text) {
@@ -244,10 +246,16 @@ pub(super) fn leaves(json: &Value) -> BTreeMap<String, &Value> {
 }
 
 /// Removes the values of each Redis that is turned off or runs outside the release.
+///
+/// At the top level, `redis: {host: …}` stays, because these may be the values of a subchart that
+/// runs Redis. Further down, as in `app.redis.host`, it only says how a client reaches Redis, and
+/// is removed too.
 pub(super) fn remove_absent_redis(values: &mut Value) {
     let Value::Object(fields) = values else { return };
-    // At the top level, a host may be that of a subchart, so it does not rule out a Redis.
-    fields.retain(|key, value| !(mentions_redis(key) && is_off_or_external(value)));
+    fields.retain(|key, value| {
+        let is_absent_redis = mentions_redis(key) && is_off_or_external(value);
+        !is_absent_redis
+    });
     for value in fields.values_mut() {
         remove_nested_absent_redis(value);
     }
@@ -267,6 +275,7 @@ fn remove_nested_absent_redis(values: &mut Value) {
 fn is_off_or_external(redis: &Value) -> bool {
     let has_switch_off =
         ["enabled", "deploy", "install", "create"].iter().any(|switch| redis[switch] == false);
+    // With `enabled: false` and `deploy: true`, the chart may still run a Redis.
     let is_deployed = ["deploy", "install", "create"].iter().any(|switch| redis[switch] == true);
     (has_switch_off && !is_deployed) || redis["type"] == "external"
 }
@@ -288,11 +297,13 @@ pub(super) fn check(values: &Object, is_switch: impl Fn(&str) -> bool) -> Result
         let key = pointer::dotted(&values.json, &json_pointer);
         let place = values.place_of(&json_pointer);
 
+        // This is how SOPS writes an encrypted value.
         if text.starts_with("ENC[") {
             return Err(format!(
                 "the value {key} at {place} is encrypted; decrypt a copy and test that"
             ));
         }
+        // A template would take `enabled: ${WITH_REDIS}` for true, whatever the variable is.
         if text.starts_with("${")
             && (key.to_lowercase().ends_with("enabled") || is_switch(&json_pointer))
         {

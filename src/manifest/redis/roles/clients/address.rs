@@ -30,6 +30,7 @@ pub(in crate::manifest) struct ParsedAddress {
 impl ParsedAddress {
     /// Parses a text that is an address as a whole. `None` if it is not one.
     pub(in crate::manifest) fn parse(text: &str) -> Option<Self> {
+        // The text may be a list such as `["a:6379", "b:6379"]`.
         let text = text.trim().trim_start_matches('[').trim_end_matches(']');
         let parts: Vec<&str> =
             text.split([',', ';']).map(unquote).filter(|part| !part.is_empty()).collect();
@@ -40,7 +41,8 @@ impl ParsedAddress {
                 address.read_url(url)?;
             }
         } else if parts.first()?.contains("://") {
-            // One URL may list several hosts.
+            // Only the first part has a scheme, so this is one URL with several hosts, such as
+            // `redis://a:6379,b:6379`.
             address.read_url(text)?;
         } else {
             address.read_connection_string(text)?;
@@ -66,7 +68,7 @@ impl ParsedAddress {
 
         let (name, port) = match parse_literal_host(host_and_port) {
             Some(host) => host,
-            // The port of a URL may be filled in later.
+            // In `redis://cache:$PORT`, the port is a placeholder but the host is still known.
             None if has_scheme => {
                 let (name, _) = host_and_port.split_once(':')?;
                 parse_literal_host(name)?
@@ -85,6 +87,8 @@ impl ParsedAddress {
     fn read_connection_string(&mut self, text: &str) -> Option<()> {
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             if let Some((name, value)) = part.split_once('=') {
+                // A text with options is a .NET connection string. There, TLS is off unless an
+                // option such as `ssl=true` turns it on.
                 self.tls.get_or_insert(false);
                 self.read_option(name, value);
             } else {
@@ -96,7 +100,8 @@ impl ParsedAddress {
         Some(())
     }
 
-    /// Reads `SCHEME://LOGIN@HOSTS/PATH?QUERY#FRAGMENT`. `None` if the scheme does not fit.
+    /// Reads `SCHEME://LOGIN@HOSTS/PATH?QUERY#FRAGMENT` into `self`. Returns `None` if the scheme
+    /// cannot lead to a Redis, as with `http`.
     fn read_url(&mut self, url: &str) -> Option<()> {
         let (scheme, rest) = url.split_once("://")?;
         self.read_scheme(scheme)?;
@@ -112,6 +117,8 @@ impl ParsedAddress {
             None => self.flaw = Some("it has no valid host and port"),
         }
 
+        // The first number is the database. For Sentinels, any other word is the master's name, as
+        // in `redis+sentinel://host/mymaster/0` or `redis-sentinel://host/0#mymaster`.
         for part in path.split('/').chain([fragment]).filter(|part| !part.is_empty()) {
             match part.parse() {
                 Ok(database) => self.database = self.database.or(Some(database)),

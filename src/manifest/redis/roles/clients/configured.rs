@@ -47,7 +47,8 @@ const ADDRESS_WORDS: [&str; 18] = [
 const CONNECTION_STRING_WORDS: [&str; 5] =
     ["connection", "string", "strings", "connectionstring", "configuration"];
 
-/// Words that choose one of the addresses of a Redis. The name of its password lacks them.
+/// Words that tell apart several addresses of one Redis. The related settings may lack them: the
+/// password for `REDIS_MASTER_HOST` may be `REDIS_PASSWORD`.
 const ROLE_WORDS: [&str; 10] = [
     "sentinel", "master", "primary", "cluster", "write", "read", "replica", "slave", "reader",
     "service",
@@ -67,8 +68,9 @@ const UNRELATED_WORDS: [&str; 10] = [
     "image",
 ];
 
-/// Parts of the names of variables that may hold a bare host name: `REDIS_SERVICE` may,
-/// `CACHE_DRIVER` does not.
+/// If the name of a variable contains one of these, its value may be a *bare* host name, one
+/// without a scheme, a port or a dot. `REDIS_SERVICE=redis` names a host, while
+/// `CACHE_DRIVER=redis` does not.
 const BARE_HOST_HINTS: [&str; 12] = [
     "host",
     "addr",
@@ -110,8 +112,8 @@ pub(in crate::manifest) struct ConfiguredAddress<'s> {
     /// The words of that setting's name before `host` or `url`.
     pub(in crate::manifest) stem: &'s [String],
     pub(in crate::manifest) address: ParsedAddress,
-    /// Whether the address is meant for a Redis, wherever it leads. Otherwise it counts only if it
-    /// leads to one.
+    /// Whether the address is certainly meant for a Redis, as shown by its scheme, its port or the
+    /// setting's name. Otherwise, as with `CACHE_HOST`, it counts only if it leads to a Redis.
     pub(in crate::manifest) is_redis: bool,
     /// The separate setting with the user, if the address has none.
     pub(in crate::manifest) user: Option<&'s ContainerSetting>,
@@ -125,7 +127,8 @@ pub(in crate::manifest) struct ConfiguredAddress<'s> {
 
 /// Whether the name of the setting says that it holds the address of a Redis.
 pub(in crate::manifest) fn names_a_redis(setting: &ContainerSetting) -> bool {
-    // The first of these words, `connection`, is not enough by itself.
+    // The slice skips the word `connection`, which is also in names such as
+    // `REDIS_CONNECTION_TIMEOUT`.
     let names_connection_string = setting.has_word(&CONNECTION_STRING_WORDS[1..]);
     let names_address = ends_with_any(setting, &ADDRESS_WORDS) || names_connection_string;
     names_address && setting.has_product_name() && !setting.has_word(&UNRELATED_WORDS)
@@ -142,8 +145,9 @@ pub(in crate::manifest) fn find_addresses(
         .collect()
 }
 
-/// Returns the addresses in one setting that have a wanted host: the address that the setting
-/// configures, or else those that its text mentions.
+/// Returns the addresses in one setting that have a wanted host. If the whole value is an address,
+/// that is the only result. Otherwise the value is searched as free text, such as a script.
+/// `settings` are all settings of the container.
 pub(super) fn mentioned_addresses(
     setting: &ContainerSetting,
     settings: &[ContainerSetting],
@@ -152,7 +156,8 @@ pub(super) fn mentioned_addresses(
     let has_wanted_host =
         |address: &ParsedAddress| address.hosts.iter().any(|(host, _)| is_wanted(host));
 
-    // A bare name in a file that the application may not read is too little evidence.
+    // `from_setting` accepts a bare name such as `host: redis`. That is too little evidence in a
+    // file of which we only infer that the application reads it.
     let is_reliable = setting.source == FactSource::Written && !setting.has_word(&UNRELATED_WORDS);
     if is_reliable
         && let Some(configured) = ConfiguredAddress::from_setting(setting, settings)
@@ -165,11 +170,11 @@ pub(super) fn mentioned_addresses(
     let is_variable = !setting.is_in_file && !name.starts_with('-');
     let may_be_bare = is_variable && BARE_HOST_HINTS.iter().any(|hint| name.contains(hint));
     // A mere mention does not show that the address is meant for a Redis.
-    let is_redis = false;
+    let is_certainly_redis = false;
     ParsedAddress::find_in_text(setting.value.as_deref().unwrap_or_default(), may_be_bare)
         .filter(has_wanted_host)
         .map(|address| {
-            ConfiguredAddress::with_siblings(setting, address, is_redis, settings).address
+            ConfiguredAddress::with_siblings(setting, address, is_certainly_redis, settings).address
         })
         .collect()
 }
@@ -188,28 +193,29 @@ impl<'s> ConfiguredAddress<'s> {
 
         let has_redis_port =
             address.hosts.iter().any(|(_, port)| matches!(*port, Some(REDIS_PORT | SENTINEL_PORT)));
-        let is_redis = address.is_url || names_a_redis(setting) || has_redis_port;
+        let is_certainly_redis = address.is_url || names_a_redis(setting) || has_redis_port;
         let is_named_like_address = ends_with_any(setting, &ADDRESS_WORDS)
             || setting.words.last().is_some_and(|last| products::is_any_server(last));
-        if !is_redis && !is_named_like_address {
+        if !is_certainly_redis && !is_named_like_address {
             return None;
         }
 
-        Some(Self::with_siblings(setting, address, is_redis, settings))
+        Some(Self::with_siblings(setting, address, is_certainly_redis, settings))
     }
 
     /// Completes the address in `setting` from the other settings with the same stem.
     fn with_siblings(
         setting: &'s ContainerSetting,
         mut address: ParsedAddress,
-        is_redis: bool,
+        is_certainly_redis: bool,
         settings: &'s [ContainerSetting],
     ) -> Self {
         address.has_sentinels |= setting.has_word(&["sentinel", "sentinels"]);
         let siblings = SiblingSettings::new(setting, settings, address.has_sentinels);
         let parts = siblings.parts_missing_from(&address);
 
-        // The source of the host depends on the address as it is written, so this comes first.
+        // This must come before `complete`. A port that is written with the host shows that it is a
+        // host, but one that `complete` adds from another setting does not.
         let sources = parts.sources(setting, &address);
         parts.complete(&mut address);
 
@@ -217,7 +223,7 @@ impl<'s> ConfiguredAddress<'s> {
             setting,
             stem: siblings.stem,
             address,
-            is_redis,
+            is_redis: is_certainly_redis,
             user: parts.user,
             password: parts.password,
             sentinel_password: siblings.sentinel_password(),
@@ -266,20 +272,25 @@ impl<'s> SiblingSettings<'s> {
 
     /// Finds the setting whose name is the stem followed by one of the endings.
     fn find(&self, stem: &[String], endings: &[&str]) -> Option<&'s ContainerSetting> {
-        // A flag such as `--port` or `-u` belongs to no Redis.
+        // The stem of `--host` is empty. It would match any `--port`, which may be the
+        // application's own.
         if stem.is_empty() {
             return None;
         }
 
-        // The items of a list have the same names, so a setting at the same location is preferred.
+        // In a list of servers, each item has a `port` with the same name. So a setting at the
+        // location of the address is preferred: its key is `false`, the minimum.
         self.settings
             .iter()
             .filter(|setting| has_name(setting, stem, endings))
             .min_by_key(|setting| setting.place != self.address_setting.place)
     }
 
-    /// Finds a setting that is about Redis itself. The stem of an address of Sentinels is not used,
-    /// because the settings with that stem are about the Sentinels.
+    /// Finds a setting that is about Redis itself: first `REDIS_MASTER_PASSWORD`, then
+    /// `REDIS_PASSWORD`.
+    ///
+    /// The first step is skipped for an address such as `REDIS_SENTINEL_HOSTS`, because
+    /// `REDIS_SENTINEL_PASSWORD` is the password of the Sentinels and not of Redis.
     fn find_for_redis(&self, endings: &[&str]) -> Option<&'s ContainerSetting> {
         if !self.has_sentinels
             && let Some(setting) = self.find(self.stem, endings)
@@ -322,6 +333,7 @@ impl<'s> SiblingSettings<'s> {
     fn password(&self) -> Option<&'s ContainerSetting> {
         let setting =
             self.find_for_redis(&usual_words(&[SecretKind::Password, SecretKind::Auth]))?;
+        // `REDIS_AUTH=true` turns authentication on, and is not the password.
         let is_switch = matches!(setting.known_value(), Some("true" | "false"));
         if is_switch { None } else { Some(setting) }
     }
@@ -338,7 +350,8 @@ impl<'s> SiblingSettings<'s> {
 
     /// Finds the switch that turns off Redis as a whole, or else this address.
     fn disabling_switch(&self) -> Option<&'s ContainerSetting> {
-        // The first one counts, because variables override files.
+        // Only the first such switch counts. Variables come before files in `settings`, and
+        // override them.
         if let Some(switch) = self.settings.iter().find(|setting| is_global_switch(setting))
             && switches_off(switch)
         {
@@ -400,6 +413,7 @@ fn host_source(setting: &ContainerSetting, address: &ParsedAddress) -> FactSourc
     let has_obvious_host = address.hosts.iter().any(|(host, port)| {
         port.is_some() || host.contains('.') || products::mentions_any_server(host)
     });
+    // The value of `REDIS_SERVER=main` may be a host, or just a label.
     let has_ambiguous_name =
         ends_with_any(setting, &["server", "servers", "node", "nodes", "configuration"]);
     let is_certainly_host = address.is_url || has_obvious_host || !has_ambiguous_name;
@@ -457,8 +471,8 @@ fn is_global_switch(setting: &ContainerSetting) -> bool {
 
 /// Whether a switch such as `REDIS_ENABLED` or `REDIS_DISABLED` turns Redis off.
 fn switches_off(switch: &ContainerSetting) -> bool {
-    let value_that_disables = switch.has_word(&["disabled", "disable"]);
-    is_on(switch) == Some(value_that_disables)
+    let Some(is_set_to_true) = is_on(switch) else { return false };
+    if switch.has_word(&["disabled", "disable"]) { is_set_to_true } else { !is_set_to_true }
 }
 
 /// Whether a value is a number or a keyword, and so is not a host to connect to.

@@ -35,8 +35,9 @@ pub struct Address {
 }
 
 impl Address {
-    /// Whether this address adds nothing to an earlier one. A script or a line of a file may repeat
-    /// the address of a named setting.
+    /// Whether this address adds nothing to an earlier one. For example, a script may use the host
+    /// that `REDIS_HOST` has already given. The script's address has no variable and may have no
+    /// port.
     fn repeats(&self, earlier: &Self) -> bool {
         let has_same_name = self.variable.is_empty() || self.variable == earlier.variable;
         let has_same_port = self.port.is_none() || self.port == earlier.port;
@@ -77,8 +78,9 @@ impl RedisServices {
 
     /// Returns the first Service that a host [`leads_to`], for a client in `client_namespace`.
     fn find(&self, host: &str, client_namespace: &str) -> Option<&ServicePort> {
-        // A host is `[POD.]SERVICE[.NAMESPACE]`, so the Service is its first or second label, and
-        // the namespace is its second or third.
+        // A host is `[POD.]SERVICE[.NAMESPACE]`, so the Service is its first or second label. The
+        // namespace is its second or third label, or that of the client. All these combinations are
+        // looked up, and `leads_to` then checks each one.
         let mut candidates: Vec<&RankedService> = Vec::new();
         for namespace in host.split('.').skip(1).take(2).chain([client_namespace]) {
             if let Some(by_name) = self.ranked.get(namespace) {
@@ -154,8 +156,8 @@ fn addresses_in_setting(
     in_setting
 }
 
-/// Whether a container names a domain, an IP address or a Service that does not lead to the pods of
-/// its manifests.
+/// Whether a container may talk to a host outside the manifests: it names a domain, an IP address,
+/// or a Service that leads to none of their pods.
 pub(in crate::manifest) fn may_name_outside_host(
     set: &ObjectIndex<'_>,
     container: &Container<'_>,
@@ -186,13 +188,14 @@ fn has_pods<'s>(set: &ObjectIndex<'s>, service: &'s Object) -> bool {
             .any(|workload| index::service_selects(service, workload))
 }
 
-/// Whether a text has the name of the Service as a word, or one of the variables that hold its
-/// address.
+/// Whether a text names the Service, or uses a variable in which Kubernetes provides its address,
+/// such as `REDIS_SERVICE_HOST`.
 fn mentions_service(text: &str, service: &Object, client_namespace: &str) -> bool {
     let name = service.name();
     if service.namespace() != client_namespace {
         let text = text.to_ascii_lowercase();
-        // A variable may stand for the namespace.
+        // From another namespace, the name needs the Service's namespace, as in `redis.shop`, or a
+        // variable for it, as in `redis.$NAMESPACE`.
         return [service.namespace(), "$"]
             .iter()
             .any(|namespace| text.contains(&format!("{name}.{namespace}")));
@@ -233,7 +236,8 @@ fn is_remote_name(word: &str, port: Option<u16>) -> bool {
     }
 
     let Some((_, ending)) = word.trim_end_matches('.').rsplit_once('.') else { return false };
-    // As in `${NAMESPACE}.svc.cluster.local`, where the variable is not part of the word.
+    // Splitting `redis.${NAMESPACE}.svc.cluster.local` into words leaves `.svc.cluster.local`. That
+    // is the rest of a name in the cluster, and no domain.
     let follows_variable = word.starts_with(".svc");
     let is_file = port.is_none() && NON_DOMAIN_ENDINGS.contains(&ending);
     ending.starts_with(char::is_alphabetic) && !is_file && !follows_variable
@@ -241,11 +245,13 @@ fn is_remote_name(word: &str, port: Option<u16>) -> bool {
 
 /// Whether the host names one of these Services, or a pod behind one.
 fn names_any_service(host: &str, services: &[&Object], client_namespace: &str) -> bool {
-    // The name of a StatefulSet's pod ends in its number. If a variable stands for that name, the
-    // first label is empty.
+    // The name of a StatefulSet's pod ends in its number, as in `redis-0.redis`. Of `${POD}.redis`,
+    // only `.redis` is left, whose first label is empty.
     let first_label = host.split('.').next().unwrap_or_default();
     let names_pod = first_label.is_empty() || first_label.ends_with(char::is_numeric);
-    services.iter().any(|service| leads_to(host, &service.key(), names_pod, client_namespace))
+    // Only a headless Service gives names to its pods, so such a host suggests that it is one.
+    let is_headless = names_pod;
+    services.iter().any(|service| leads_to(host, &service.key(), is_headless, client_namespace))
 }
 
 /// Returns every text of a container that may hold an address: the values of its variables, the

@@ -52,10 +52,12 @@ pub(in crate::manifest) struct ContainerSetting {
     pub(in crate::manifest) holder: Option<(ObjectKey, String)>,
     pub(in crate::manifest) place: Place,
     pub(in crate::manifest) is_in_file: bool,
-    /// The env files, ConfigMap or Secret from which the container imports this variable along with
-    /// all others. Empty if the container lists the variable itself.
+    /// A *bundle* is an env file, a ConfigMap or a Secret that the container imports as a whole, as
+    /// with `envFrom`. These are the bundles that bring this variable. The list is empty if the
+    /// container lists the variable itself.
     pub(in crate::manifest) bundles: Vec<String>,
-    /// How we know that the application gets this setting.
+    /// Whether the manifests show that the application gets this setting (`Written`), or we only
+    /// assume that it does (`Inferred`), as for a file that is merely mounted.
     pub(in crate::manifest) source: FactSource,
 }
 
@@ -111,14 +113,14 @@ pub(in crate::manifest) fn is_placeholder(text: &str) -> bool {
 
 /// Returns all settings of a container. Variables come first, because they override files.
 pub(in crate::manifest) fn for_container(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
 ) -> Vec<ContainerSetting> {
-    read(container, &set.environment(container), &set.mounted_files(container))
+    read(container, &index.environment(container), &index.mounted_files(container))
 }
 
-/// Returns the lines of a file of any format as settings without a name. It leaves out the scrape
-/// targets of Prometheus.
+/// Returns each line of a file as a setting without a name, so that a file of any format can be
+/// searched for addresses. It leaves out the scrape targets of Prometheus.
 pub(super) fn lines(file: &MountedFile) -> impl Iterator<Item = ContainerSetting> {
     let skipped_lines = scrape_target_lines(&file.content);
     file.content
@@ -131,6 +133,7 @@ pub(super) fn lines(file: &MountedFile) -> impl Iterator<Item = ContainerSetting
 }
 
 fn scrape_target_lines(text: &str) -> Vec<u64> {
+    // Most files have no targets, and need not be parsed.
     if !text.contains("targets") {
         return Vec::new();
     }
@@ -148,7 +151,8 @@ fn is_scrape_target(key: &str) -> bool {
         || key.split('.').any(|part| part == "scrape_configs" || part == "static_configs")
 }
 
-/// Replaces the brackets of XML tags with spaces, so that a tag ends a word.
+/// Replaces the brackets of XML tags with spaces, so that `redis` in `<host>redis</host>` is a word
+/// of its own.
 fn split_at_tags(line: &str) -> String {
     if line.contains("</") { line.replace(['<', '>'], " ") } else { line.to_owned() }
 }
@@ -182,17 +186,21 @@ fn variable_setting(
 ) -> ContainerSetting {
     let object = container.workload.object;
     let value = match variable.value.as_deref() {
-        // Kubernetes has already expanded `$(NAME)` where it can.
+        // Each `$(NAME)` that Kubernetes can expand is expanded already. One that is left reaches
+        // the application as it is, and must not be expanded here.
         Some(value) if value.contains("$(") => Some(value.to_owned()),
         Some(value) => Some(expand_variables(value, variables)),
         None => None,
     };
-    // An incomplete value is dropped, unless it is a URL. The rest of a URL still shows which Redis
-    // is used, and for what.
+    // A value is incomplete if it refers to an unset Compose variable. It then counts as unknown,
+    // unless it is a URL: `redis://:${PASSWORD}@cache/1` still shows which Redis is used, and for
+    // what.
     let value = value
         .filter(|value| value.contains("://") || !object.has_incomplete_variable(&variable.name));
 
     let bundles = match &variable.source {
+        // The value is in a ConfigMap or Secret, but `env` does not list it, so `envFrom` brings
+        // it.
         Some((holder, _)) if !is_listed_in_env(container, &variable.name) => {
             vec![holder.to_string()]
         }
@@ -220,6 +228,7 @@ fn command_line_settings(
     let mut arguments = command_line_words(container, variables).into_iter().peekable();
     while let Some((word, place)) = arguments.next() {
         let (name, value) = match word.split_once('=') {
+            // With a colon before it, the `=` is part of a URL, as in `redis://cache?db=1`.
             Some((name, value)) if !name.contains(':') => {
                 (name, value.trim_matches(['"', '\'']).to_owned())
             }
@@ -269,6 +278,8 @@ fn file_settings(
     for file in files {
         let name = file_name(&file.path);
         let is_named = direct_values.iter().any(|value| refers_to_file(value, &file.path));
+        // A Compose service often mounts its whole source tree. Files such as `compose.yaml` or
+        // `.env.example` then appear in the container, although the application does not read them.
         let is_unrelated = is_in_mounted_host_folder(container, file)
             && (is_for_a_tool(name, &file.content)
                 || is_for_other_environment(name, &direct_values));
@@ -294,7 +305,8 @@ fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 
-/// Whether a value is this path. For a file name with a dot, the folder may differ.
+/// Whether a value names the file at this path. A file name with a dot, such as `app.yaml`, matches
+/// in any folder. One without, such as `config`, needs the whole path.
 fn refers_to_file(value: &str, path: &str) -> bool {
     let name = file_name(path);
     value == path || (name.contains('.') && file_name(value) == name)
@@ -308,8 +320,9 @@ fn is_in_mounted_host_folder(container: &Container<'_>, file: &MountedFile) -> b
             .all(|(_, mount)| mount["mountPath"] != file.path.as_str())
 }
 
-/// Whether a file name has an environment, such as `dev`, that none of the container's variables
-/// and arguments selects. `values` are their values.
+/// Whether the file is for an environment that the container does not select. For example,
+/// `application-dev.yaml` is, unless a variable or an argument has the value `dev`. `values` are
+/// the values of all those variables and arguments.
 fn is_for_other_environment(name: &str, values: &[&str]) -> bool {
     let is_selected = |word: &str| values.iter().any(|value| value.eq_ignore_ascii_case(word));
     words(name).iter().any(|word| ENVIRONMENTS.contains(&word.as_str()) && !is_selected(word))
@@ -364,6 +377,7 @@ fn entries(text: &str) -> Vec<ConfigEntry> {
 
     for (line, line_number) in text.lines().zip(1..) {
         let unindented = line.trim_start_matches([' ', '\t', '-', '\u{feff}']);
+        // The depth is the indentation plus one, so that every key is deeper than its section.
         let depth = line.len() - unindented.len() + 1;
         let uncommented = unindented.split(" #").next().unwrap_or_default();
         let content = uncommented.trim_end_matches([' ', '\r', ',']);
@@ -390,8 +404,9 @@ fn entries(text: &str) -> Vec<ConfigEntry> {
         let mut path: Vec<&str> = parents.iter().map(|(_, parent)| *parent).collect();
         path.push(key);
         path.retain(|part| !part.is_empty());
-        let value = flow_mapping(value).unwrap_or_else(|| value.into());
-        for (key, value) in scalars(&path.join("."), &value) {
+        // `redis: {host: cache, port: 6379}` gives two entries: `redis.host` and `redis.port`.
+        let parsed_value = flow_mapping(value).unwrap_or_else(|| value.into());
+        for (key, value) in scalars(&path.join("."), &parsed_value) {
             entries.push(ConfigEntry { key, value, line: line_number });
         }
     }
@@ -401,6 +416,7 @@ fn entries(text: &str) -> Vec<ConfigEntry> {
 /// Returns the key and the value of a line, without quotes. The key is empty if there is none.
 fn split_key_and_value(line: &str) -> (&str, &str) {
     match find_separator(line) {
+        // If the whole line is a mapping such as `{host: cache}`, the separator belongs to that.
         Some(offset) if flow_mapping(line).is_none() => {
             let key = line[..offset].trim_start_matches("export ");
             (unquote(key), unquote(&line[offset + 1..]))
@@ -457,7 +473,10 @@ fn expand_variables(text: &str, variables: &VariableValues<'_>) -> String {
             Some((name, default)) => (name, Some(default.trim_start_matches('-'))),
             None => (reference, None),
         };
-        match variables.get(name).copied().unwrap_or(default) {
+        // The default applies only to a variable that is not defined. One that is defined with an
+        // unknown value gives `None`.
+        let known_value = variables.get(name).copied().unwrap_or(default);
+        match known_value {
             Some(value) => result.extend([value, rest]),
             None => result.extend(["$", part]),
         }

@@ -106,15 +106,18 @@ impl RoutePurpose {
 }
 
 impl Upstream {
-    /// Reads `host[:port[:weight]]` or an SRV name. The host ends before a variable, which usually
-    /// holds the pod's own namespace.
+    /// Parses `host[:port[:weight]]`, or a DNS SRV name such as `_redis._tcp.redis`.
+    ///
+    /// The host ends before a variable, which usually holds the pod's own namespace. So
+    /// `redis.${NAMESPACE}.svc` gives the host `redis`.
     fn parse(address: &str, tls: bool) -> Self {
+        // HAProxy allows a prefix for the address family, as in `ipv4@redis:6379`.
         let after_prefix = address.rsplit('@').next().unwrap_or_default();
         let mut parts = after_prefix.split([':', ' ']);
         let name = parts.next().unwrap_or_default();
         let port = parts.next().and_then(|port| port.parse().ok());
 
-        // An SRV name begins with labels such as `_redis._tcp`.
+        // Labels that begin with `_` are the prefix of an SRV name.
         let labels: Vec<&str> = name
             .split('.')
             .skip_while(|label| label.starts_with('_'))
@@ -141,12 +144,13 @@ fn haproxy_routes(config: &str) -> Vec<ProxyRoute> {
     // A line is a list of at least one word. A section is a list of lines, with its header first.
     let lines: Vec<Vec<&str>> =
         config.lines().map(words).filter(|words| !words.is_empty()).collect();
-    let sections: Vec<&[Vec<&str>]> =
-        lines.chunk_by(|_, next| !HAPROXY_SECTIONS.contains(&next[0])).collect();
+    let begins_section = |line: &[&str]| HAPROXY_SECTIONS.contains(&line[0]);
+    let sections: Vec<&[Vec<&str>]> = lines.chunk_by(|_, next| !begins_section(next)).collect();
 
     let mut routes = Vec::new();
     for section in &sections {
-        let ["backend" | "listen", name, ..] = section[0].as_slice() else { continue };
+        let header = section[0].as_slice();
+        let ["backend" | "listen", name, ..] = header else { continue };
         let frontends = sections.iter().filter(|other| uses_backend(other, name));
         routes.push(ProxyRoute {
             ports: frontends.flat_map(|frontend| bound_ports(frontend)).collect(),
@@ -186,6 +190,7 @@ fn backend_servers(section: &[Vec<&str>]) -> Vec<Upstream> {
 
     let mut upstreams = Vec::new();
     for line in section {
+        // The forms are `server NAME ADDRESS` and `server-template PREFIX COUNT ADDRESS`.
         if let ["server", _, address, ..] | ["server-template", _, _, address, ..] = line.as_slice()
         {
             upstreams.push(Upstream::parse(address, is_tls_default || line.contains(&"ssl")));
@@ -202,6 +207,7 @@ fn purpose_from_health_check(section: &[Vec<&str>]) -> Option<RoutePurpose> {
         let ["tcp-check", "expect", condition @ ..] = line.as_slice() else { continue };
         let Some(role) = condition.iter().find(is_role) else { continue };
 
+        // `expect ! string role:slave` asks for a master, just as `expect string role:master` does.
         let is_negated = condition.contains(&"!");
         let expects_master = role.contains("role:master") != is_negated;
         return Some(if expects_master { RoutePurpose::Writes } else { RoutePurpose::Reads });
@@ -209,7 +215,7 @@ fn purpose_from_health_check(section: &[Vec<&str>]) -> Option<RoutePurpose> {
     None
 }
 
-/// Returns one route for each pool.
+/// Returns one route for each pool. The top-level keys of twemproxy's configuration are its pools.
 fn twemproxy_routes(config: &Value) -> Vec<ProxyRoute> {
     let Some(pools) = config.as_object() else { return Vec::new() };
 
@@ -230,7 +236,8 @@ fn twemproxy_routes(config: &Value) -> Vec<ProxyRoute> {
     routes
 }
 
-/// Returns one route for each static cluster.
+/// Returns one route for each static cluster. A cluster is Envoy's word for a group of upstreams,
+/// and is not a Redis Cluster.
 fn envoy_routes(config: &Value) -> Vec<ProxyRoute> {
     let listeners = list(config, "/static_resources/listeners");
 
@@ -276,7 +283,8 @@ fn envoy_upstreams(cluster: &Value) -> Vec<Upstream> {
     upstreams
 }
 
-/// Returns the route of a proxy that has one port, which follows the word `port_setting`. Every
+/// Returns the route of a proxy that listens on only one port. That port follows the last word that
+/// begins with `port_setting`, as in Predixy's `Bind 0.0.0.0:7617` or in `-listen=:9999`. Every
 /// `host:port` in the configuration may be an upstream.
 fn single_route(config: &str, port_setting: &str, default_port: u16) -> ProxyRoute {
     let tokens: Vec<&str> =

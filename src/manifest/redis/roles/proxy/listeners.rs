@@ -13,7 +13,8 @@ use crate::manifest::{
     roles::{ContainerId, Server, selectors},
 };
 
-/// Programs that forward plain TCP, with the keywords of the lines that hold their addresses.
+/// Programs that forward plain TCP, with the keywords of the lines that hold their addresses. The
+/// `l` is that of socat's short form `TCP-L:6379`.
 const RELAYS: [(&str, &[&str]); 4] = [
     ("socat", &["listen", "l"]),
     ("stunnel", &["accept", "connect"]),
@@ -44,25 +45,25 @@ pub(crate) struct RedisListener {
 }
 
 impl RedisListener {
-    /// Returns these servers and the proxies that forward to them, directly or through other
-    /// proxies.
-    pub(crate) fn all(set: &ObjectIndex<'_>, servers: &[&Server]) -> Vec<Self> {
-        Self::leading_to(set, servers, |kind| kind == ListenerKind::Direct)
+    /// Returns these servers and the proxies and relays that forward to them, directly or through
+    /// other ones. It leaves out web consoles and tunnels.
+    pub(crate) fn all(objects: &ObjectIndex<'_>, servers: &[&Server]) -> Vec<Self> {
+        Self::leading_to(objects, servers, |kind| kind == ListenerKind::Direct)
     }
 
     /// Like [`Self::all`], but also returns web consoles and tunnels.
-    pub(crate) fn with_gateways(set: &ObjectIndex<'_>, servers: &[&Server]) -> Vec<Self> {
-        Self::leading_to(set, servers, |_| true)
+    pub(crate) fn with_gateways(objects: &ObjectIndex<'_>, servers: &[&Server]) -> Vec<Self> {
+        Self::leading_to(objects, servers, |_| true)
     }
 
     fn leading_to(
-        set: &ObjectIndex<'_>,
+        objects: &ObjectIndex<'_>,
         servers: &[&Server],
         is_wanted: fn(ListenerKind) -> bool,
     ) -> Vec<Self> {
-        let mut rules: Vec<ForwardingRule<'_>> = long_running_containers(set)
+        let mut rules: Vec<ForwardingRule<'_>> = long_running_containers(objects)
             .iter()
-            .flat_map(|container| forwarding_rules(set, container))
+            .flat_map(|container| forwarding_rules(objects, container))
             .collect();
         rules.retain(|rule| is_wanted(rule.listener.kind));
 
@@ -71,7 +72,8 @@ impl RedisListener {
             servers.iter().map(|server| Self::for_server(server)).collect();
         let mut backend_index = 0;
         while let Some(backend) = listeners.get(backend_index).cloned() {
-            for rule in rules.extract_if(.., |rule| rule.leads_to(set, &backend)) {
+            // A rule is removed once it is used, so the search ends even if proxies form a cycle.
+            for rule in rules.extract_if(.., |rule| rule.leads_to(objects, &backend)) {
                 let is_certain = rule.listener.is_certain && backend.is_certain;
                 listeners.push(Self { is_certain, ..rule.listener });
             }
@@ -85,6 +87,7 @@ impl RedisListener {
         if let Some(tls) = &server.tls {
             ports.push(tls.port);
         }
+        // `port 0` turns a port off.
         ports.retain(|port| *port != 0);
         Self { id: server.id.clone(), kind: ListenerKind::Direct, ports, is_certain: true }
     }
@@ -118,7 +121,7 @@ impl<'s> ForwardingRule<'s> {
 
     /// Whether this rule forwards to `backend`. If its addresses are unknown, that is assumed for a
     /// proxy in the same workload, and for one in the same namespace that mentions Redis.
-    fn leads_to(&self, set: &ObjectIndex<'_>, backend: &RedisListener) -> bool {
+    fn leads_to(&self, objects: &ObjectIndex<'_>, backend: &RedisListener) -> bool {
         let Some(upstreams) = &self.upstreams else {
             let proxy = self.workload.object;
             let is_likely = proxy.namespace() == backend.id.workload.namespace
@@ -126,7 +129,7 @@ impl<'s> ForwardingRule<'s> {
             return is_likely || proxy.key() == backend.id.workload;
         };
 
-        let Some(workload) = set.get(&backend.id.workload).and_then(Workload::of) else {
+        let Some(workload) = objects.get(&backend.id.workload).and_then(Workload::of) else {
             return false;
         };
         // Only the port numbers of the Services are used, so TLS makes no difference.
@@ -134,7 +137,7 @@ impl<'s> ForwardingRule<'s> {
         let services = backend
             .ports
             .iter()
-            .flat_map(|port| selectors::services(set, &workload, *port, uses_tls));
+            .flat_map(|port| selectors::services(objects, &workload, *port, uses_tls));
         let service_ports: Vec<u16> = services.map(|service| service.port).collect();
         let is_backend_port =
             |port: u16| backend.may_listen_on(port) || service_ports.contains(&port);
@@ -142,24 +145,24 @@ impl<'s> ForwardingRule<'s> {
         upstreams
             .iter()
             .filter(|upstream| upstream.port.is_none_or(is_backend_port))
-            .any(|upstream| is_host_of(set, &self.workload, upstream, &backend.id.workload))
+            .any(|upstream| is_host_of(objects, &self.workload, upstream, &backend.id.workload))
     }
 }
 
 /// Returns the rules of a console, tunnel, proxy or relay. Any other container has none.
 fn forwarding_rules<'s>(
-    set: &ObjectIndex<'_>,
+    objects: &ObjectIndex<'_>,
     container: &Container<'s>,
 ) -> Vec<ForwardingRule<'s>> {
     use ListenerKind::{Console, Direct, Tunnel};
 
     if let Some(ports) = gateways::console_ports(container) {
-        let hosts = gateways::console_hosts(&config_texts(set, container).join("\n"));
+        let hosts = gateways::console_hosts(&config_texts(objects, container).join("\n"));
         let is_certain = hosts.is_some();
         return vec![ForwardingRule::new(container, Console, ports, is_certain, hosts)];
     }
     if gateways::is_tunnel(container) {
-        let addresses = gateways::routes_of_tunnel(set, container);
+        let addresses = gateways::routes_of_tunnel(objects, container);
         let no_ports = Vec::new();
         let is_certain = true;
         return vec![ForwardingRule::new(container, Tunnel, no_ports, is_certain, Some(addresses))];
@@ -167,7 +170,7 @@ fn forwarding_rules<'s>(
 
     let mut rules = Vec::new();
     if let Some(proxy_kind) = detect_proxy(container) {
-        for route in proxy_kind.routes(&config_texts(set, container)) {
+        for route in proxy_kind.routes(&config_texts(objects, container)) {
             let ports: Vec<u16> = route.ports.iter().map(|port| port.number).collect();
             let is_certain = !ports.is_empty();
             let upstreams = Some(route.upstreams);
@@ -175,7 +178,7 @@ fn forwarding_rules<'s>(
         }
     } else if let Some(keywords) = look_up_program(container, &RELAYS) {
         let (ports, upstreams) =
-            relay_addresses(&config_texts(set, container).join("\n"), keywords);
+            relay_addresses(&config_texts(objects, container).join("\n"), keywords);
         // With several ports, we do not know which one leads where.
         let is_certain = ports.len() == 1;
         rules.push(ForwardingRule::new(container, Direct, ports, is_certain, Some(upstreams)));
@@ -183,8 +186,9 @@ fn forwarding_rules<'s>(
         return Vec::new();
     }
 
-    // A proxy without a known upstream may still lead to Redis. That is not assumed for nginx,
-    // which is usually a web server.
+    // If no upstream is known, as when the configuration is inside the image or a host is a
+    // variable, the proxy may still lead to Redis. It then gets one rule in which everything is
+    // unknown. That is not done for nginx, which is usually a web server.
     let has_known_upstream = rules
         .iter()
         .filter_map(|rule| rule.upstreams.as_ref())
@@ -200,6 +204,10 @@ fn forwarding_rules<'s>(
 
 /// Returns a relay's listening ports and its upstreams, from the lines that have one of the
 /// keywords.
+///
+/// The first number after a word such as `listen` is a listening port. Any other number is the port
+/// of an upstream, whose host is the word before it. So `socat TCP-LISTEN:6380,fork TCP:redis:6379`
+/// gives the port 6380 and the upstream `redis:6379`.
 fn relay_addresses(config: &str, keywords: &[&str]) -> (Vec<u16>, Vec<Upstream>) {
     let mut ports = Vec::new();
     let mut upstreams = Vec::new();

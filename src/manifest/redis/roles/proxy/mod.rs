@@ -22,8 +22,8 @@ pub(crate) use listeners::{ListenerKind, RedisListener};
 #[derive(Clone, Debug)]
 pub(crate) struct Proxy {
     pub(crate) id: ContainerId,
-    /// The Services that lead to its Redis ports, the one for writes first. Empty if all of them
-    /// are for reads.
+    /// The Services through which clients reach Redis by way of this proxy, with those for writes
+    /// first. The list is empty if the proxy offers only reads.
     pub(crate) services: Vec<ServicePort>,
     /// The Redis or Sentinel workloads that its configuration names.
     pub(crate) backends: Vec<ObjectKey>,
@@ -31,44 +31,44 @@ pub(crate) struct Proxy {
 
 impl Roles {
     /// Returns the proxies whose configuration names a Redis or a Sentinel of the set.
-    pub(crate) fn proxies(&self, set: &ObjectIndex<'_>) -> Vec<Proxy> {
-        long_running_containers(set)
+    pub(crate) fn proxies(&self, objects: &ObjectIndex<'_>) -> Vec<Proxy> {
+        long_running_containers(objects)
             .iter()
-            .filter_map(|container| self.describe_proxy(set, container))
+            .filter_map(|container| self.describe_proxy(objects, container))
             .collect()
     }
 
     /// Returns `None` if the container is no proxy, or forwards to no server of the set.
-    fn describe_proxy(&self, set: &ObjectIndex<'_>, container: &Container<'_>) -> Option<Proxy> {
+    fn describe_proxy(
+        &self,
+        objects: &ObjectIndex<'_>,
+        container: &Container<'_>,
+    ) -> Option<Proxy> {
         let proxy_kind = detect_proxy(container)?;
         let workload = &container.workload;
 
         let mut services = Vec::new();
         let mut backends = Vec::new();
-        for route in proxy_kind.routes(&config_texts(set, container)) {
-            // Whether clients must speak TLS to the server through the proxy. `None` if the route
-            // does not take them to a Redis.
-            let mut tls_passthrough = None;
-            for upstream in &route.upstreams {
-                for server in self.servers() {
-                    if !leads_to_server(set, workload, upstream, server) {
-                        continue;
-                    }
-                    if !backends.contains(&server.id.workload) {
-                        backends.push(server.id.workload.clone());
-                    }
-
-                    let is_redis = self.redis.iter().any(|redis| redis.server.id == server.id);
-                    if is_redis || proxy_kind.asks_sentinels() {
-                        tls_passthrough = Some(requires_tls(server, upstream) && !upstream.tls);
-                    }
+        for route in proxy_kind.routes(&config_texts(objects, container)) {
+            let reached = self.servers_behind(objects, workload, &route.upstreams);
+            for (_, server) in &reached {
+                if !backends.contains(&server.id.workload) {
+                    backends.push(server.id.workload.clone());
                 }
             }
 
-            let Some(tls_passthrough) = tls_passthrough else { continue };
+            // A route that only reaches Sentinels takes clients to Redis if the proxy asks those
+            // Sentinels for the master.
+            let way_to_redis = reached
+                .into_iter()
+                .rfind(|(_, server)| self.is_redis_server(server) || proxy_kind.asks_sentinels());
+            let Some((upstream, server)) = way_to_redis else { continue };
+
+            // If the server expects TLS and the proxy does not add it, the clients must.
+            let passes_tls_through = requires_tls(server, upstream) && !upstream.tls;
             for port in &route.ports {
-                let tls = port.terminates_tls || tls_passthrough;
-                for service in selectors::services(set, workload, port.number, tls) {
+                let tls = port.terminates_tls || passes_tls_through;
+                for service in selectors::services(objects, workload, port.number, tls) {
                     services.push((route.purpose, service));
                 }
             }
@@ -83,12 +83,37 @@ impl Roles {
             backends,
         })
     }
+
+    /// Returns each Redis or Sentinel that one of the proxy's upstreams leads to, with that
+    /// upstream.
+    fn servers_behind<'r>(
+        &'r self,
+        objects: &ObjectIndex<'_>,
+        proxy: &Workload<'_>,
+        upstreams: &'r [Upstream],
+    ) -> Vec<(&'r Upstream, &'r Server)> {
+        let mut reached = Vec::new();
+        for upstream in upstreams {
+            for server in self.servers() {
+                if leads_to_server(objects, proxy, upstream, server) {
+                    reached.push((upstream, server));
+                }
+            }
+        }
+        reached
+    }
+
+    /// Whether the server is a Redis, and not a Sentinel.
+    fn is_redis_server(&self, server: &Server) -> bool {
+        self.redis.iter().any(|redis| redis.server.id == server.id)
+    }
 }
 
 /// Whether the server expects TLS at the port to which the proxy connects.
 fn requires_tls(server: &Server, upstream: &Upstream) -> bool {
     let Some(tls) = &server.tls else { return false };
-    server.port == 0 || upstream.port == Some(tls.port)
+    let is_plain_port_off = server.port == 0;
+    is_plain_port_off || upstream.port == Some(tls.port)
 }
 
 /// Orders the Services as a client that writes prefers them, and removes duplicates. Returns none
@@ -109,8 +134,9 @@ fn writes_first(mut services: Vec<(RoutePurpose, ServicePort)>) -> Vec<ServicePo
 }
 
 /// Returns all containers except init containers and those of Jobs and CronJobs.
-fn long_running_containers<'s>(set: &ObjectIndex<'s>) -> Vec<Container<'s>> {
-    set.manifests
+fn long_running_containers<'s>(objects: &ObjectIndex<'s>) -> Vec<Container<'s>> {
+    objects
+        .manifests
         .workloads()
         .filter(Workload::lasts)
         .flat_map(|workload| workload.containers())
@@ -160,14 +186,15 @@ fn position_of_program(container: &Container<'_>, names: &[&str]) -> Option<usiz
 ///
 /// The texts of the init containers are included, because such a container often copies the
 /// configuration into place.
-fn config_texts(set: &ObjectIndex<'_>, proxy: &Container<'_>) -> Vec<String> {
-    texts_with_variables(set, proxy, |_| true)
+fn config_texts(objects: &ObjectIndex<'_>, proxy: &Container<'_>) -> Vec<String> {
+    texts_with_variables(objects, proxy, |_| true)
 }
 
-/// Like [`config_texts`], but lists only the variables that `is_setting` selects: those that the
-/// program reads itself.
+/// Like [`config_texts`], but a variable gets its own `NAME=value` text only if `is_setting`
+/// accepts its name. Callers accept the variables that the program reads itself. All variables are
+/// still expanded in the other texts.
 fn texts_with_variables(
-    set: &ObjectIndex<'_>,
+    objects: &ObjectIndex<'_>,
     proxy: &Container<'_>,
     is_setting: fn(&str) -> bool,
 ) -> Vec<String> {
@@ -177,13 +204,14 @@ fn texts_with_variables(
     let mut all_texts = Vec::new();
     for container in containers {
         let mut container_texts: Vec<String> =
-            mounted::files(set, &container).into_iter().map(|file| file.content).collect();
+            mounted::files(objects, &container).into_iter().map(|file| file.content).collect();
         container_texts.push(command_line(&container));
 
-        for variable in environment::variables(set, &container) {
+        for variable in environment::variables(objects, &container) {
             let Some(value) = variable.value else { continue };
             let name = variable.name;
             for text in &mut container_texts {
+                // Replaces `${NAME}` and `$(NAME)`.
                 *text = text
                     .replace(&format!("${{{name}}}"), &value)
                     .replace(&format!("$({name})"), &value);
@@ -199,13 +227,13 @@ fn texts_with_variables(
 
 /// Whether an address in the proxy's configuration leads to the server.
 fn leads_to_server(
-    set: &ObjectIndex<'_>,
+    objects: &ObjectIndex<'_>,
     proxy: &Workload<'_>,
     upstream: &Upstream,
     server: &Server,
 ) -> bool {
     upstream.port.is_none_or(|port| is_port_of(server, port))
-        && is_host_of(set, proxy, upstream, &server.id.workload)
+        && is_host_of(objects, proxy, upstream, &server.id.workload)
 }
 
 /// Whether the server or one of its Services has this port.
@@ -217,7 +245,7 @@ fn is_port_of(server: &Server, port: u16) -> bool {
 
 /// Whether the upstream's host, as the proxy resolves it, is a pod of this workload.
 fn is_host_of(
-    set: &ObjectIndex<'_>,
+    objects: &ObjectIndex<'_>,
     proxy: &Workload<'_>,
     upstream: &Upstream,
     workload: &ObjectKey,
@@ -226,10 +254,11 @@ fn is_host_of(
     if ["localhost", "127.0.0.1"].contains(&host) {
         return proxy.object.key() == *workload;
     }
-    let Some(workload) = set.get(workload).and_then(Workload::of) else { return false };
+    let Some(workload) = objects.get(workload).and_then(Workload::of) else { return false };
 
-    // `Server::services` cannot be used here, because it leaves out the Services of single pods.
-    for service in set.selectors("Service", &workload) {
+    // Search all Services that may select the workload. `Server::services` is not enough, because
+    // it leaves out a Service that selects a single pod, such as `redis-0`.
+    for service in objects.selectors("Service", &workload) {
         let cluster_ip = service.str_at("/spec/clusterIP");
         let is_headless = cluster_ip == Some("None");
         let is_named =

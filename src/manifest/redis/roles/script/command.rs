@@ -1,9 +1,10 @@
 //! Models the effects of a script's commands, as far as they decide which server starts and how:
 //! assignments, shell builtins, nested shells and scripts, and the server itself.
 //!
-//! Nothing is executed. A word is a pair of its text and its `Place` in the manifests. A value that
-//! only the running container knows is marked as unresolved. The recorder lists the commands as
-//! they are read.
+//! Nothing is executed. A word is a pair of its text and its `Place` in the manifests. `TextParts`
+//! is a text, such as a command's input or output, in pieces that each have their own `Place`. A
+//! value that only the running container knows is marked as *unresolved*. The reader's `recorder`
+//! keeps a list of the commands, which rules search later.
 
 use super::{
     ParentProcess, ScriptReader, ScriptWord, ServerLaunch, ShellBehavior, StartedProgram,
@@ -43,8 +44,11 @@ const PREFIX_WORDS: &[&str] =
 /// With one of these options, `redis-server` exits without serving.
 const EXITING_OPTIONS: &[&str] = &["--version", "-v", "--help", "-h", "--test-memory"];
 
-/// Whether the shell runs this command without a child process.
+/// Whether the shell runs this command without a child process, as it does for `exec redis-server`
+/// or `. ./start.sh`.
 pub(super) fn stays_in_process(words: &[ScriptWord]) -> bool {
+    // Skip keywords and assignments, as in `then A=1 exec …`. `exec` is such a keyword too, but is
+    // the very word that we look for.
     let first = words
         .iter()
         .map(|(word, _)| word.as_str())
@@ -68,6 +72,7 @@ impl ScriptReader<'_> {
         while let Some((first, place)) = words.first().cloned() {
             self.recorder.record_keyword(&first);
             if first == "{" {
+                // The output of the commands in a group is collected, as for `{ …; } > redis.conf`.
                 self.group_outputs.push(TextParts::new());
             } else if first == "}" {
                 return self.close_group();
@@ -94,6 +99,8 @@ impl ScriptReader<'_> {
             TextParts::new()
         };
 
+        // `function_depth` is the number of groups that were open where the current function began.
+        // Once we are back at that number, this `}` was the end of the function's body.
         let ends_function =
             self.function_depth.is_some_and(|depth| depth >= self.group_outputs.len());
         if ends_function {
@@ -124,8 +131,10 @@ impl ScriptReader<'_> {
 
         let name = file_name(path);
         match name {
-            // A shell with a trap stays the parent of its last command, and does not `exec` it.
+            // Some shells replace themselves with their last command. With a trap they cannot, and
+            // stay its parent.
             "trap" => self.shell = ShellBehavior::Stays,
+            // Only the assignments matter: `export A=1 B` is read as `A=1`.
             "export" | "local" | "readonly" | "declare" => {
                 words.remove(0);
                 words.retain(|(word, _)| word.contains('='));
@@ -135,11 +144,14 @@ impl ScriptReader<'_> {
                 let count = words.get(1).and_then(|(word, _)| word.parse().ok()).unwrap_or(1);
                 self.arguments.drain(..self.arguments.len().min(count));
             }
+            // `set -- WORDS` replaces the script's arguments `$1`, `$2` and so on.
             "set" => {
                 if let Some(dashes) = words.iter().position(|(word, _)| word == "--") {
                     self.arguments = words.split_off(dashes + 1);
                 }
             }
+            // `read NAME` and `for NAME in …` give a variable a value that only the container
+            // knows.
             "read" | "for" => {
                 for (word, _) in words.iter().skip(1).filter(|(word, _)| is_name(word)) {
                     self.variables.insert(word.clone(), mark_unresolved(word));
@@ -157,11 +169,14 @@ impl ScriptReader<'_> {
                 let must_exist = true;
                 self.read_script_file(words, must_exist);
             }
+            // The official entry point turns `docker-entrypoint.sh --port 7000` into
+            // `redis-server --port 7000`.
             "docker-entrypoint.sh" if self.entrypoint_starts_redis && names_no_program(&words) => {
                 let (program, _) = &mut words[0];
                 "redis-server".clone_into(program);
                 return self.run_program("redis-server", place, words, input, is_in_background);
             }
+            // Commands such as `echo` and `cat`, with which scripts write config files.
             _ if output::is_text_command(name) => {
                 return self.run_text_command(name, &words, input, &line_above(place));
             }
@@ -169,6 +184,8 @@ impl ScriptReader<'_> {
             "grep" | "pgrep" | "pkill" | "killall" | "which" | "type" | "command" | "ps" | "["
             | "[[" | "test" | "case" => {}
             _ => {
+                // A script that can be read shows by itself what it starts. Only any other program
+                // is judged by its words.
                 let server_words = server_command_line(path, &words);
                 let was_followed = self.follow_script(name, words);
                 if !was_followed && let Some(server_words) = server_words {
@@ -188,6 +205,9 @@ impl ScriptReader<'_> {
             let is_known_program = is_system_program(path)
                 || server_kind(path).is_some()
                 || name == "docker-entrypoint.sh";
+            // A call such as `/opt/start.sh` or `$SCRIPT` may do anything, so it is recorded as
+            // missing if we cannot read it. A bare name such as `mkdir` is taken for an ordinary
+            // program.
             let must_exist = has_unresolved_part(path) || (path.contains('/') && !is_known_program);
             return self.read_script_file(words, must_exist);
         }
@@ -197,6 +217,7 @@ impl ScriptReader<'_> {
             return true;
         }
 
+        // The command is like `bash -e start.sh`. Drop the options, and then the shell itself.
         words.retain(|(word, _)| !word.starts_with('-'));
         words.remove(0);
         let must_exist = true;
@@ -209,8 +230,9 @@ impl ScriptReader<'_> {
         let Some((script, place)) = operands.next() else { return };
         let arguments = operands.skip(1).collect();
 
-        // The lines of a script are counted from the line above it. A YAML block has the location
-        // of its field, which is that line already. Only the outermost script can be such a block.
+        // The reader needs the location of the line above the script. In a YAML block (`- |`),
+        // `place` is the line with the `|`, which is that line already. Otherwise the script begins
+        // on the line of `place`. Only the outermost script can be a YAML block.
         let is_yaml_block = script.contains('\n') && self.guard.is_at_top();
         let origin = if is_yaml_block { place } else { line_above(&place) };
 
@@ -293,8 +315,9 @@ fn names_no_program(words: &[ScriptWord]) -> bool {
 
 /// Returns the words from the name of a server on, if the program at `path` may start that server.
 ///
-/// A script that cannot be read is assumed to start the server that it is given. For any other
-/// program, an argument such as `redis-server` is a host name.
+/// A script that cannot be read is assumed to start the server that it is given, as in
+/// `/opt/wrapper.sh redis-server --port 7000`. For any other program, such an argument is a host
+/// name, as in `redis-cli -h redis-server`.
 fn server_command_line(path: &str, words: &[ScriptWord]) -> Option<Vec<ScriptWord>> {
     let server_index = words.iter().position(|(word, _)| server_kind(word).is_some())?;
     let is_custom_path = path.contains('/') && !is_system_program(path);
@@ -316,7 +339,8 @@ fn wrapper_operands(name: &str) -> Option<usize> {
     WRAPPERS.iter().find(|(wrapper, _)| *wrapper == name).map(|(_, operands)| *operands)
 }
 
-/// Removes a wrapper with its options and operands, and returns the command that it runs.
+/// Removes a wrapper with its options and operands, and returns the command that it runs. For
+/// example, `nice -n 5 redis-server` and `gosu redis redis-server` both give `redis-server`.
 fn wrapped_command(mut words: Vec<ScriptWord>, mut operands: usize) -> Vec<ScriptWord> {
     words.remove(0);
     while let Some((word, _)) = words.first() {
@@ -326,6 +350,8 @@ fn wrapped_command(mut words: Vec<ScriptWord>, mut operands: usize) -> Vec<Scrip
         }
 
         if word.starts_with('-') {
+            // We do not know which options take a value. The next word counts as one unless it
+            // looks like another option or like the program.
             let next_may_be_value = words
                 .get(1)
                 .is_some_and(|(next, _)| !next.starts_with('-') && !looks_like_program(next));

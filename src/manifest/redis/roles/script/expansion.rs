@@ -32,6 +32,7 @@ impl ScriptReader<'_> {
                     open_quote = Some(letter);
                     has_quotes = true;
                 }
+                // Nothing is expanded in single quotes.
                 (Some('\''), _) => word.push(cursor.take()),
                 (_, '\\') => read_escape(cursor, open_quote.is_some(), &mut word),
                 (_, '$') if let Some(items) = self.expand_array(cursor) => {
@@ -40,7 +41,8 @@ impl ScriptReader<'_> {
                 }
                 (_, '$' | '`') => {
                     let value = self.expand(cursor);
-                    if self.guard.spend(Cost::Text, value.len()).is_err() {
+                    let is_over_budget = self.guard.spend(Cost::Text, value.len()).is_err();
+                    if is_over_budget {
                         word = mark_unresolved("…");
                     } else if open_quote.is_some()
                         || has_unresolved_part(&value)
@@ -50,7 +52,8 @@ impl ScriptReader<'_> {
                         // one cannot be split.
                         word.push_str(&value);
                     } else {
-                        // The shell splits any other value at whitespace.
+                        // The shell splits any other value at whitespace. With `A="1 2"`, the text
+                        // `x${A}y` gives the words `x1` and `2y`.
                         let mut parts = value.split_whitespace();
                         word.push_str(parts.next().unwrap_or_default());
                         for part in parts {
@@ -70,8 +73,10 @@ impl ScriptReader<'_> {
         }
     }
 
-    /// Reads `$@`, `$*` or `${NAME[@]}` and returns its items, or no items if they exceed the
-    /// budget. Returns `None` if something else is at the cursor.
+    /// If `$@`, `$*` or `${NAME[@]}` is at the cursor, consumes it and returns its items. There are
+    /// no items if the array is not defined or exceeds the budget.
+    ///
+    /// If something else is at the cursor, returns `None` and leaves the cursor where it is.
     fn expand_array(&self, cursor: &mut ScriptCursor<'_>) -> Option<Vec<ScriptWord>> {
         let items = if cursor.consume("$@") || cursor.consume("$*") || cursor.consume("${@}") {
             Some(&self.arguments)
@@ -86,6 +91,7 @@ impl ScriptReader<'_> {
 
     /// Reads a `$…` or a command in backquotes, and returns its value.
     fn expand(&mut self, cursor: &mut ScriptCursor<'_>) -> String {
+        // Arithmetic is not evaluated.
         if cursor.consume("$((") {
             let inner = cursor.take_until_closed('(', ')');
             cursor.consume(")");
@@ -106,6 +112,7 @@ impl ScriptReader<'_> {
             return self.expand_braces(inner);
         }
 
+        // What remains is a `$` without brackets: `$NAME`, `$1`, `$?`, or a literal dollar sign.
         cursor.skip(1);
         let name = cursor.take_name();
         if !name.is_empty() {
@@ -124,8 +131,9 @@ impl ScriptReader<'_> {
         }
     }
 
-    /// Returns the value of `$1` to `$9`. It is empty for `$0` and for a missing argument, and
-    /// unresolved inside a function.
+    /// Returns the value of `$1` to `$9`. It is empty for `$0` and for a missing argument. Inside a
+    /// function it is unresolved, because it then refers to the function's arguments and not to the
+    /// script's.
     fn positional_parameter(&self, digit: char) -> String {
         if self.function_depth.is_some() {
             return mark_unresolved(&digit.to_string());
@@ -144,6 +152,7 @@ impl ScriptReader<'_> {
         self.recorder.record_variable(name);
         match self.variables.get(name) {
             Some(value) => value.clone(),
+            // The manifests do not set the variable, but the image may.
             None if self.image_sets_variables => mark_unresolved(name),
             None => String::new(),
         }
@@ -165,9 +174,14 @@ impl ScriptReader<'_> {
         let operand = modifier.trim_start_matches([':', '-', '=', '+', '?']);
         let operator = &modifier[..modifier.len() - operand.len()];
         match operator {
+            // `${NAME}`
             "" if modifier.is_empty() => value,
+            // `${NAME:-default}` and `${NAME:=default}` fall back to the default.
+            // `${NAME:?message}` has none.
             ":-" | "-" | ":=" | "=" if value.is_empty() => self.expand_text(operand),
             ":-" | "-" | ":=" | "=" | ":?" | "?" => value,
+            // `${NAME:+word}` gives the word only if the variable has a value. For an unresolved
+            // variable we cannot tell whether it has.
             ":+" | "+" if value.is_empty() => value,
             ":+" | "+" if !has_unresolved_part(&value) => self.expand_text(operand),
             _ => mark_unresolved(&format!("{{{inner}}}")),
@@ -176,7 +190,11 @@ impl ScriptReader<'_> {
 
     /// Expands the variables and command substitutions in a text, as between double quotes.
     pub(super) fn expand_text(&mut self, text: &str) -> String {
-        let Some(outer_guard) = self.enter(text, None) else { return mark_unresolved("…") };
+        // `enter` replaces `self.guard` with one for this nested text. It is restored at the end.
+        let script_arguments = None;
+        let Some(outer_guard) = self.enter(text, script_arguments) else {
+            return mark_unresolved("…");
+        };
 
         let mut cursor = ScriptCursor::new(text, &Place::default());
         let mut expanded = String::new();
@@ -203,6 +221,7 @@ impl ScriptReader<'_> {
         let line_above = Place { line: place.line.saturating_sub(1), ..place.clone() };
         let arguments = self.arguments.clone();
 
+        // The script's commands append their output to the last entry of `group_outputs`.
         self.group_outputs.push(TextParts::new());
         self.read_script(script, &line_above, arguments);
         let parts = self.group_outputs.pop().unwrap_or_default();

@@ -34,7 +34,7 @@ use shell::ShellBehavior;
 use std::{collections::BTreeMap, ops::Range};
 use text::{ScriptCursor, is_name};
 
-/// A word and where it is written.
+/// A word, and the file and line where it is written.
 pub(super) type ScriptWord = (String, Place);
 
 /// The kind of program that a container or a command starts.
@@ -66,7 +66,7 @@ pub(crate) fn server_commands(script: &str) -> Vec<ServerCommand> {
 /// Returns the commands that a probe or a hook with this `command` runs. No file is read, and all
 /// variables are unknown.
 pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<ScriptCommand> {
-    // `$$(` keeps Kubernetes from expanding a variable.
+    // A manifest writes `$$(hostname)` so that Kubernetes passes `$(hostname)` on to the shell.
     let unescaped = words
         .iter()
         .filter_map(serde_json::Value::as_str)
@@ -119,18 +119,19 @@ pub(super) struct ScriptReader<'r> {
     pub(super) entrypoint_starts_redis: bool,
     /// The commands found so far that start a server.
     pub(super) launches: Vec<ServerLaunch>,
-    /// The scripts and unknown programs that are called, but that no manifest holds.
+    /// The scripts and unknown programs that the container calls, but whose text is in no manifest.
     pub(super) missing_scripts: Vec<ScriptWord>,
     /// The positional parameters: `$1`, `$2` and so on.
     arguments: Vec<ScriptWord>,
     /// The shell arrays, as assigned with `NAME=(…)`.
     arrays: BTreeMap<String, Vec<ScriptWord>>,
-    /// Inside a function, the number of groups that were open where it began. The `$1` of a
-    /// function is not that of the script.
+    /// `Some` while the body of a function is read, where `$1` is unknown. The number is the length
+    /// of `group_outputs` at the function's start, and shows which `}` ends it.
     function_depth: Option<usize>,
     /// The argument of the last `cd`.
     directory: Option<ScriptWord>,
-    /// The output of each open group, such as `{ … }` or `$(…)`, with the innermost last.
+    /// The output of each open group, such as `{ … }` or `$(…)`, with the innermost last. The first
+    /// entry is the output of the container itself.
     group_outputs: Vec<TextParts>,
     /// Limits the work. Reading ends when its budget is exceeded, and the caller reports that.
     pub(super) guard: Guard,
@@ -150,7 +151,7 @@ struct PendingCommand {
     is_in_background: bool,
     /// Whether the next command reads this one's output.
     is_piped: bool,
-    /// The command's parent process, unless it has `exec`.
+    /// The parent process that the command has if it runs as a child, without `exec`.
     parent: ParentProcess,
 }
 
@@ -204,12 +205,12 @@ impl<'r> ScriptReader<'r> {
     pub(super) fn new(
         disk: ContainerDisk<'r>,
         environment: BTreeMap<String, String>,
-        image_may_set_variables: bool,
+        image_sets_variables: bool,
     ) -> Self {
         Self {
             disk,
             variables: environment,
-            image_sets_variables: image_may_set_variables,
+            image_sets_variables,
             entrypoint_starts_redis: true,
             launches: Vec::new(),
             missing_scripts: Vec::new(),
@@ -227,8 +228,8 @@ impl<'r> ScriptReader<'r> {
     /// Creates a reader that has no mounted files, and to which all variables are unknown.
     fn without_container(written: &'r mut WrittenFiles) -> Self {
         let disk = ContainerDisk { container: None, mounted: &[], written };
-        let image_may_set_variables = true;
-        Self::new(disk, BTreeMap::new(), image_may_set_variables)
+        let image_sets_variables = true;
+        Self::new(disk, BTreeMap::new(), image_sets_variables)
     }
 
     /// Reads the command that the container starts.
@@ -238,8 +239,8 @@ impl<'r> ScriptReader<'r> {
         self.finish_command(&mut command);
     }
 
-    /// Reads a command like [`Self::start`], and returns each command that it leads to, except log
-    /// messages.
+    /// Reads the command that a container starts, and returns each command that it leads to, except
+    /// log messages.
     pub(super) fn list_commands(&mut self, words: Vec<ScriptWord>) -> Vec<ScriptCommand> {
         self.recorder.is_on = true;
         self.directory = None;
@@ -264,7 +265,8 @@ impl<'r> ScriptReader<'r> {
         self.disk.open(path).filter(|parts| self.try_spend(parts))
     }
 
-    /// Enters a nested text, and returns the guard to restore after it.
+    /// Begins a nested text, such as a called script. This replaces `self.guard`, and returns the
+    /// old guard, which the caller must put back at the end of that text.
     ///
     /// Returns `None` if the budget is exceeded, or if a script calls itself with the same
     /// arguments, which adds nothing new.
@@ -285,7 +287,8 @@ impl<'r> ScriptReader<'r> {
         self.read_script_in(ShellBehavior::Stays, script, line_above, arguments)
     }
 
-    /// Like [`Self::read_script`], for a script that this shell runs.
+    /// Like [`Self::read_script`], for a script whose shell may replace itself with the last
+    /// command.
     fn read_script_in(
         &mut self,
         shell: ShellBehavior,
@@ -293,6 +296,7 @@ impl<'r> ScriptReader<'r> {
         line_above: &Place,
         arguments: Vec<ScriptWord>,
     ) -> Vec<ServerCommand> {
+        // The script has its own arguments and shell. Those of its caller are put back afterwards.
         let Some(outer_guard) = self.enter(script, Some(&arguments)) else { return Vec::new() };
         let outer_arguments = std::mem::replace(&mut self.arguments, arguments);
         let outer_function = self.function_depth.take();
@@ -321,6 +325,7 @@ impl<'r> ScriptReader<'r> {
                 ' ' | '\t' | '\r' => cursor.skip(1),
                 '#' => cursor.skip_line(),
                 '<' | '>' => self.read_redirection(cursor, &mut command),
+                // `&> file` redirects both output streams.
                 '&' if cursor.consume("&>") => {
                     if let Some(file) = self.read_output_file(cursor) {
                         command.output = Some(file);
@@ -347,7 +352,10 @@ impl<'r> ScriptReader<'r> {
                     cursor.skip(1);
                     open_subshells -= 1;
                     server_starts.extend(self.finish_command(&mut command));
+                    // The `)` may also end a `case` pattern that is written as `(master)`.
                     self.recorder.is_in_pattern = false;
+                    // The next command is a `}`, which closes the group and takes any redirection
+                    // after the `)`.
                     command.words = vec![("}".to_owned(), cursor.place())];
                 }
                 '&' | '|' => server_starts.extend(self.finish_at_operator(cursor, &mut command)),
@@ -363,8 +371,9 @@ impl<'r> ScriptReader<'r> {
         }
 
         // The last command is followed by nothing, and is in no block.
+        let text_after = "";
         let is_in_block = false;
-        command.parent = self.shell.parent("", is_in_block);
+        command.parent = self.shell.parent(text_after, is_in_block);
         server_starts.extend(self.finish_command(&mut command));
         server_starts
     }
@@ -396,6 +405,7 @@ impl<'r> ScriptReader<'r> {
         let separator = cursor.take();
         let server_start = self.finish_command(command);
 
+        // In a `case`, a pattern follows each `;;` and ends at its `)`.
         if ends_case_branch {
             self.recorder.is_in_pattern = true;
         } else if separator == ')' {
@@ -426,7 +436,8 @@ impl<'r> ScriptReader<'r> {
 
         self.recorder.record_assignment(&items[first_new..]);
         let is_piped = false;
-        self.recorder.end_command(is_piped, None);
+        let output_file = None;
+        self.recorder.end_command(is_piped, output_file);
         self.arrays.insert(name.to_owned(), items);
     }
 
@@ -462,6 +473,7 @@ impl<'r> ScriptReader<'r> {
     /// in `>&2`.
     fn read_output_file(&mut self, cursor: &mut ScriptCursor<'_>) -> Option<OutputFile> {
         let appends = cursor.consume(">");
+        // `>|` writes like `>`.
         cursor.consume("|");
         let is_descriptor = cursor.consume("&");
         let (path, _) = self.read_operand(cursor).pop()?;
@@ -476,8 +488,9 @@ impl<'r> ScriptReader<'r> {
         words
     }
 
-    /// Applies the effects of a complete command, and resets `command` for the next one. Returns
-    /// the server that it starts, if any.
+    /// Applies the effects of a complete command, and returns the server that it starts, if any.
+    ///
+    /// `command` is reset for the next command. After a `|`, its input is this command's output.
     fn finish_command(&mut self, command: &mut PendingCommand) -> Option<ServerSpans> {
         let PendingCommand { words, spans, input, output, is_in_background, is_piped, parent } =
             std::mem::take(command);
@@ -495,18 +508,21 @@ impl<'r> ScriptReader<'r> {
             return None;
         }
 
+        // `run` appends each server that the command starts to `launches`.
         let first_new_server = self.launches.len();
-        let forks = is_piped || is_in_background || !stays_in_process(&words);
+        let runs_as_child = is_piped || is_in_background || !stays_in_process(&words);
         let mut printed = self.run(words, input, is_in_background);
         self.recorder.end_command(is_piped, output_path);
-        // The shell stays between a child process and the container's signals.
-        if forks {
+        // Without `exec`, this shell may stay between the server and the container's signals, even
+        // if an inner script uses `exec`. `max` prefers `Shell` to `Unknown`, and that to `None`.
+        if runs_as_child {
             for server in &mut self.launches[first_new_server..] {
                 server.parent = server.parent.max(parent);
             }
         }
 
-        // An output that is needed but not modelled is unresolved, and not empty.
+        // The output of most programs is not modelled. After `generate-config > redis.conf`, the
+        // file must count as unknown and not as empty.
         let is_output_used = is_piped || output.is_some();
         if is_output_used && printed.is_empty() {
             printed = vec![(mark_unresolved("(…)") + "\n", place)];

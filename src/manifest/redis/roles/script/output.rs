@@ -12,7 +12,7 @@ use crate::manifest::{
     object::guard::{Cost, Guard},
 };
 
-/// A word in a `sed` pattern must have this length to decide which lines may match.
+/// The length that a word in a `sed` pattern needs, so that it can show which lines may match.
 const MIN_KEYWORD_LENGTH: usize = 4;
 
 /// Stands in for `\&` while each other `&` of a replacement is expanded.
@@ -43,7 +43,8 @@ impl ScriptReader<'_> {
         match name {
             "echo" => {
                 let mut text = echo_output(&arguments);
-                // A function that sets the priority is usually called for some pods only, so the
+                // A function's body is read where it is defined, whether or not it is called. One
+                // with `echo "replica-priority 0"` is usually called for some pods only, so the
                 // value counts as unknown.
                 if self.function_depth.is_some() && sets_replica_priority(&text) {
                     text = format!("replica-priority {}\n", mark_unresolved("(…)"));
@@ -73,6 +74,7 @@ impl ScriptReader<'_> {
                 }
                 TextParts::new()
             }
+            // `cat` without a file and `tr` pass their input on. The changes of `tr` are ignored.
             _ => input,
         }
     }
@@ -167,6 +169,7 @@ fn edit_parts(parts: TextParts, expressions: &[&str], guard: &Guard) -> TextPart
 fn edit_text(text: &str, expressions: &[&str], guard: &Guard) -> Option<String> {
     let mut edited = text.to_owned();
     for expression in expressions {
+        // Apply the expression exactly if possible. Otherwise mark the lines that it may change.
         edited = substitute(&edited, expression, guard)
             .or_else(|| with_unknown_lines(&edited, expression))?;
     }
@@ -186,14 +189,15 @@ impl SedSubstitution {
         let delimiter = letters.next()?;
 
         let mut fields = vec![String::new()];
-        let mut is_unresolved = false;
+        // An unresolved part is copied as it is. The `/` in `$(cat /etc/x)` ends no field.
+        let mut is_in_unresolved_part = false;
         while let Some(letter) = letters.next() {
             if letter == UNRESOLVED_START || letter == UNRESOLVED_END {
-                is_unresolved = letter == UNRESOLVED_START;
+                is_in_unresolved_part = letter == UNRESOLVED_START;
             }
 
             let field = fields.last_mut()?;
-            if is_unresolved {
+            if is_in_unresolved_part {
                 field.push(letter);
             } else if letter == delimiter {
                 fields.push(String::new());
@@ -269,8 +273,11 @@ fn escape_letters(text: &str, letters: &str) -> String {
     escaped
 }
 
-/// Returns the text with an unresolved value in each line that a substitution may match. Returns
-/// `None` if the expression may affect any line.
+/// Returns the text with an unresolved value in each line that a substitution may match. For
+/// `s/^port .*/port 7000/`, each line with `port` keeps the name of its setting and loses its
+/// value.
+///
+/// Returns `None` if the expression may affect any line, or add lines.
 fn with_unknown_lines(text: &str, expression: &str) -> Option<String> {
     let SedSubstitution { pattern, replacement } = SedSubstitution::parse(expression)?;
     if pattern.contains(['|', UNRESOLVED_START]) || replacement.contains("\\n") {
@@ -282,6 +289,8 @@ fn with_unknown_lines(text: &str, expression: &str) -> Option<String> {
     for line in text.lines() {
         if line.contains(keyword) {
             let uncommented = line.trim_start_matches(['#', ' ']);
+            // A line that is only a placeholder, such as `%PORT%`, gets its name from the
+            // replacement.
             let name = setting_name(uncommented).or_else(|| setting_name(&replacement));
             edited.push_str(&format!(
                 "{} {}\n",

@@ -31,8 +31,8 @@ pub(crate) struct ScriptCommand {
     pub(crate) variables: Vec<String>,
     /// Whether it calls a script or a function whose commands are recorded too.
     pub(crate) calls_recorded_script: bool,
-    /// The innermost branch of an `if` or a `case` that it is in. Each branch of a script has its
-    /// own number.
+    /// An id of the innermost branch of an `if` or a `case` that the command is in. Commands of one
+    /// branch have the same id. `None` outside any branch.
     pub(crate) branch: Option<usize>,
     /// Whether its output goes to a file, a variable or another command.
     is_captured: bool,
@@ -101,11 +101,13 @@ pub(crate) fn has_words(line: &str, wanted: &str) -> bool {
 /// The command that is being read. Its indices refer to the recorder's list of commands.
 #[derive(Default)]
 pub(super) struct CurrentCommand {
-    /// The index of the first command that it includes: of a `$(…)` in its words, or of the block
-    /// that it closes.
+    /// The index of the first recorded command whose output may become a part of this one. In
+    /// `x=$(a; b)` that is `a`, and for the `}` of `{ a; b; } > file` it is `a` too. Without such
+    /// commands, it is this command's own index.
     first_included: usize,
     /// Its own index, once its words are read.
     index: Option<usize>,
+    /// The variables that it has read and that are not yet stored with a recorded command.
     variables: Vec<String>,
 }
 
@@ -120,7 +122,7 @@ struct OpenBlock {
 #[derive(Default)]
 pub(super) struct CommandRecorder {
     pub(super) is_on: bool,
-    /// Whether the next words are a pattern of `case`.
+    /// Whether the next words are a pattern of `case`, such as `master` in `master) … ;;`.
     pub(super) is_in_pattern: bool,
     /// The function whose body is the next block.
     pub(super) next_function: Option<String>,
@@ -129,7 +131,8 @@ pub(super) struct CommandRecorder {
     blocks: Vec<OpenBlock>,
     /// The indices of the commands in each function's body.
     functions: BTreeMap<String, Range<usize>>,
-    /// The index of the first command of each open branch.
+    /// The id of each open branch, with the innermost last. The id is the index of its first
+    /// command.
     branches: Vec<usize>,
 }
 
@@ -145,12 +148,16 @@ impl CommandRecorder {
     }
 
     fn track_branches(&mut self, word: &str) {
-        if self.is_in_pattern || matches!(word, "elif" | "else" | "fi" | "esac") {
+        // A pattern of `case` ends one branch and begins the next. `case` itself opens a branch, so
+        // that its first pattern has one to end.
+        let ends_branch = self.is_in_pattern || matches!(word, "elif" | "else" | "fi" | "esac");
+        if ends_branch {
             self.branches.pop();
         }
 
         let is_pattern = self.is_in_pattern && word != "esac";
-        if is_pattern || matches!(word, "then" | "else" | "case") {
+        let begins_branch = is_pattern || matches!(word, "then" | "else" | "case");
+        if begins_branch {
             self.branches.push(self.commands.len());
         }
 
@@ -216,18 +223,19 @@ impl CommandRecorder {
             branch: self.branches.last().copied(),
             ..ScriptCommand::default()
         };
-        // A pattern must not be taken for a program.
+        // In `case $1 in redis-server) …`, the pattern must not be taken for a program that is run.
         if self.is_in_pattern {
             command.words.insert(0, "case".to_owned());
         }
 
-        // `function NAME {` is read as one command.
+        // `function NAME {` arrives as one command, so its `{` has not opened a block yet.
         if first_word == "function" {
             self.next_function = command.arguments().first().cloned();
             self.record_keyword(command.arguments().get(1).map_or("", String::as_str));
         }
 
-        // In `echo … | tee x.log`, the pipe does not count as capturing the output.
+        // `echo … | tee x.log` is a log message. The pipe has marked the `echo` as captured, so
+        // undo that. The `echo` now counts as captured only if the output of `tee` is.
         if command.is_tee_to_log()
             && let Some(previous) = self.commands.last_mut()
             && previous.output.is_none()
@@ -236,9 +244,12 @@ impl CommandRecorder {
             self.current.first_included = self.commands.len() - 1;
         }
 
-        // A `$(…)` in a log message is a part of that message.
+        // A command uses the output of each `$(…)` in its words. There are two exceptions: in
+        // `echo "at $(date)"`, `date` is a part of the log message, and `fi` does not use the
+        // output of its block.
         let closes_block = matches!(command.program(), "fi" | "done" | "esac");
-        if !command.is_log_message() && !closes_block {
+        let uses_included_output = !command.is_log_message() && !closes_block;
+        if uses_included_output {
             self.mark_captured(self.current.first_included..self.commands.len());
         }
 
@@ -264,9 +275,11 @@ impl CommandRecorder {
     /// Begins a script that the current command runs, or a `$(…)` in its words. Pass the result to
     /// [`Self::leave`] at the end of that script.
     pub(super) fn enter(&mut self) -> CurrentCommand {
+        // For a `$(…)`, the command has no index yet, because its words are still being read.
         if let Some(index) = self.current.index {
             let caller = &mut self.commands[index];
             caller.calls_recorded_script = true;
+            // Keep only the program. Otherwise the script of `sh -c '…'` would be listed twice.
             caller.words.truncate(1);
         }
         self.begin_next_command()
@@ -310,7 +323,8 @@ impl CommandRecorder {
     /// captured, so is that of the commands in the function.
     fn follow_function_calls(&mut self) {
         let mut captured_functions = BTreeSet::new();
-        // Backwards, because a function is defined before its callers.
+        // Go backwards. A function is defined before its callers, so if `f` calls `g`, the call of
+        // `g` is marked as captured before the loop reaches it.
         for index in (0..self.commands.len()).rev() {
             let call = &mut self.commands[index];
             let Some(body) = self.functions.get(call.program()).cloned() else { continue };

@@ -79,7 +79,8 @@ impl<'t> ScriptCursor<'t> {
         self.script[..self.offset].chars().next_back()
     }
 
-    /// Reads the next character. At the end of the text, it returns a line break.
+    /// Reads the next character. At the end of the text, it returns a line break. After a line
+    /// break, the cursor jumps over the here-documents of that line, which were read already.
     pub(super) fn take(&mut self) -> char {
         let letter = self.peek().unwrap_or('\n');
         self.offset = (self.offset + letter.len_utf8()).min(self.script.len());
@@ -160,14 +161,14 @@ impl<'t> ScriptCursor<'t> {
         let mut letters = rest.char_indices();
         while let Some((offset, letter)) = letters.next() {
             match quote {
-                // Skip an escaped character.
+                // Skip an escaped character. In single quotes, a backslash escapes nothing.
                 _ if letter == '\\' && quote != Some('\'') => {
                     letters.next();
                 }
                 Some(end) if letter == end => quote = None,
                 Some(_) => {}
                 None if matches!(letter, '"' | '\'') => quote = Some(letter),
-                // Skip a comment.
+                // Skip a comment. Only `$(…)` can have one; in `${NAME #x}` the `#` is text.
                 None if letter == '#' && open == '(' && starts_word(offset) => {
                     letters.find(|(_, letter)| *letter == '\n');
                 }
@@ -205,15 +206,16 @@ impl<'t> ScriptCursor<'t> {
         self.offset += length;
         let delimiter = written_delimiter.replace(['"', '\'', '\\'], "");
 
-        // A second here-document of the same line begins below the first.
-        let mut next_start = self.after_documents.unwrap_or_else(|| self.next_line());
+        // The document begins on the next line. In `cat <<A <<B`, the second one begins below the
+        // first.
+        let mut next_unread_line = self.after_documents.unwrap_or_else(|| self.next_line());
         let line_above =
-            Place { line: self.origin.line + next_start.line - 1, ..self.origin.clone() };
+            Place { line: self.origin.line + next_unread_line.line - 1, ..self.origin.clone() };
 
         let mut content = String::new();
-        for line in self.script[next_start.offset..].split_inclusive('\n') {
-            next_start.offset += line.len();
-            next_start.line += 1;
+        for line in self.script[next_unread_line.offset..].split_inclusive('\n') {
+            next_unread_line.offset += line.len();
+            next_unread_line.line += 1;
             let line = if strips_tabs { line.trim_start_matches('\t') } else { line };
             if line.trim_end_matches(['\r', '\n']) == delimiter {
                 break;
@@ -221,7 +223,7 @@ impl<'t> ScriptCursor<'t> {
             content.push_str(line);
         }
 
-        self.after_documents = Some(next_start);
+        self.after_documents = Some(next_unread_line);
         HereDocument { content, line_above, is_quoted: written_delimiter != delimiter }
     }
 

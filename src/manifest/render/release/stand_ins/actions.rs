@@ -20,7 +20,7 @@ pub(super) struct TemplateAction<'t> {
     pub(super) lines: RangeInclusive<usize>,
     /// Its tokens. A chain of fields such as `.Values.a.b` is one word.
     words: Vec<&'t str>,
-    /// The name of the `define` that it is in.
+    /// The name of the helper that it is in. A helper is a named template, made with `define`.
     pub(super) helper: Option<&'t str>,
     /// JSON pointers to the values of its chart that it uses. A `fail` also has those of the
     /// conditions around it.
@@ -84,15 +84,19 @@ struct ActionReader<'t> {
 impl<'t> ActionReader<'t> {
     /// Reads the next action of the template.
     fn read(&mut self, words: Vec<&'t str>, lines: RangeInclusive<usize>) -> TemplateAction<'t> {
-        // In an assignment, the expression begins at the `=`.
+        // In `$auth := .Values.auth`, only the words after the `=` are uses of values. Without an
+        // assignment, all words are.
         let expression_start = words.iter().position(|word| *word == "=").unwrap_or(0);
         let mut values = Vec::new();
         for (index, word) in words.iter().enumerate().skip(expression_start) {
             if let Some(json_pointer) = self.value_pointer(word) {
-                values.push(json_pointer + &keys_looked_up(&words[..index], &words[index + 1..]));
+                // `index .Values.auth "user"` uses `/auth/user`, and not all of `/auth`.
+                let further_keys = keys_looked_up(&words[..index], &words[index + 1..]);
+                values.push(json_pointer + &further_keys);
             }
         }
 
+        // The assigned variable now stands for the first value of the expression, or for none.
         let assigned =
             words[..expression_start].iter().copied().rfind(|word| word.starts_with('$'));
         if let Some(variable) = assigned {
@@ -118,6 +122,7 @@ impl<'t> ActionReader<'t> {
                 let dot = self.dot();
                 self.blocks.push(TemplateBlock { dot, helper, condition });
             }
+            // In `with .Values.auth`, `.` becomes that value.
             "with" => {
                 let dot = condition.first().cloned();
                 self.blocks.push(TemplateBlock { dot, helper, condition });

@@ -104,7 +104,9 @@ impl<'c> ServerInputs<'c> {
             return true;
         }
 
-        // A number or a choice leaves no marker in a config file that a Secret holds.
+        // A Secret may hold the server's config file. A marker in it was found above, among the
+        // settings. A stand-in such as the number 1 cannot be found again, so for it the template
+        // is searched.
         let mut secret_templates = self.secret_templates.iter();
         !stand_in.is_marker
             && secret_templates.any(|template| self.template_depends_on(template, stand_in))
@@ -120,7 +122,7 @@ impl<'c> ServerInputs<'c> {
             if action_depends_on(action, &template.values_prefix, stand_in) {
                 return true;
             }
-            // Any string may be the name of a helper.
+            // Any string may be the name of a helper, as in `include "redis.config" .`.
             for name in action.strings() {
                 if visited.insert(name)
                     && let Some(helper_actions) = self.helpers.get(name)
@@ -155,6 +157,9 @@ fn action_depends_on(
         return false;
     }
 
+    // A required text is set in every deployment, so `if .Values.host` gives the same result as in
+    // production, and its text shows wherever it is printed. Only a function such as `eq` can hide
+    // its effect. For any other stand-in, each use may change the result.
     let is_switch = last_key(&stand_in.pointer).to_lowercase().contains("enable");
     let is_required_text = stand_in.is_marker && stand_in.is_required && !is_switch;
     !is_required_text || action.calls(&OPAQUE_FUNCTIONS)
@@ -167,11 +172,13 @@ fn usage_covers_stand_in(
     stand_in: &ValueStandIn,
 ) -> bool {
     let used_prefix = format!("{used_pointer}/");
-    if used_prefix.starts_with(&format!("{}/", stand_in.pointer)) {
+    let uses_stand_in_or_part_of_it = used_prefix.starts_with(&format!("{}/", stand_in.pointer));
+    if uses_stand_in_or_part_of_it {
         return true;
     }
 
-    // The stand-in may be in a map that is printed as a whole.
+    // `toYaml .Values.config` prints a stand-in for `config.port` too. A marker needs no such
+    // guess, because it is found in the output.
     let is_in_used_map = stand_in.pointer.starts_with(&used_prefix);
     !stand_in.is_marker && is_in_used_map && action.calls(&["toYaml", "toJson", "range"])
 }
@@ -180,10 +187,12 @@ fn usage_covers_stand_in(
 /// only as far as a server reads it.
 fn server_settings(object: &Object, index: &ObjectIndex<'_>, roles: &Roles) -> Vec<String> {
     let containers = Workload::of(object).into_iter().flat_map(|workload| workload.containers());
+    // An init container counts as a server, because it may write the server's configuration.
     let (servers, sidecars): (Vec<_>, Vec<_>) =
         containers.partition(|container| container.init || is_server(object, container, roles));
 
     let mut settings: Vec<String> = Vec::new();
+    // A ConfigMap counts only through the files and variables that a server takes from it below.
     if object.kind() != "ConfigMap" {
         for (json_pointer, text) in texts_by_pointer(object) {
             if is_server_field(&json_pointer, &sidecars) {

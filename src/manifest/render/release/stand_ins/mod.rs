@@ -103,11 +103,13 @@ impl ValueStandIns {
 
         rendered.finalize();
         let mut roles = Roles::of(&rendered);
+        // Without any server, a stand-in may be what has switched Redis off.
         if roles.servers().next().is_none() {
             return Some(first_suspect.key());
         }
 
-        // Only the servers matter, so ignore the other containers.
+        // `collect` looks at all objects that the roles need. Only those of the servers matter
+        // here.
         roles.clients.clear();
         roles.exporters.clear();
         let inputs = ServerInputs::collect(&rendered, &roles, chart);
@@ -116,8 +118,8 @@ impl ValueStandIns {
 
     /// Returns the stand-ins except those that are only used as passwords.
     ///
-    /// A value with the name of a password may instead be used as the `key` under which a Secret
-    /// stores the password. Such a stand-in is returned too.
+    /// A value with the name of a password may hold none. If the chart writes it into
+    /// `secretKeyRef.key`, it names an entry of a Secret. Such a stand-in is returned too.
     fn without_plain_passwords(&self, rendered: &ManifestSet) -> Vec<&ValueStandIn> {
         let all_texts = rendered.objects.iter().flat_map(texts_by_pointer);
         let keys: Vec<&str> = all_texts
@@ -179,8 +181,10 @@ impl ValueStandIns {
 }
 
 /// Keeps the API server from refusing an object because of a stand-in in one of the `changed`
-/// fields. Most refused fields take a number, and are set to 1. Those that are still refused have a
-/// default, and are removed.
+/// fields, such as `port: ${values.port}`.
+///
+/// Most refused fields take a number, so each is first set to 1. Those that are still refused have
+/// a default, and are removed.
 fn repair_refused_fields(object: &mut Object, changed: &BTreeSet<String>) {
     if changed.is_empty() {
         return;
@@ -189,6 +193,7 @@ fn repair_refused_fields(object: &mut Object, changed: &BTreeSet<String>) {
     for json_pointer in refused_among(object, changed) {
         pointer::set(&mut object.json, &json_pointer, 1.into());
     }
+    // Backwards, because removing an item of a list moves the later ones.
     for json_pointer in refused_among(object, changed).iter().rev() {
         pointer::remove(&mut object.json, json_pointer);
     }
@@ -206,7 +211,7 @@ fn decode_base64(text: &str) -> Option<String> {
 
 /// Whether the value at a JSON pointer has the name of a password.
 fn is_password_at(json_pointer: &str) -> bool {
-    // `passwordKey` names an entry of a Secret.
+    // `passwordKey` names an entry of a Secret, and holds no password.
     is_password(last_key(json_pointer)) && !json_pointer.to_lowercase().ends_with("key")
 }
 

@@ -40,7 +40,8 @@ pub(in crate::manifest::render::release) struct StandInSearch<'c> {
     chart: &'c Chart,
     /// The user's values merged over the defaults.
     values: Value,
-    /// The schemas of the chart and its subcharts, each after the JSON pointer to its values.
+    /// For the chart and each subchart, the JSON pointer to its values (such as `/redis`) and its
+    /// schema.
     schemas: Vec<(String, Value)>,
     /// The documents in which the chart shows example values.
     examples: Vec<Value>,
@@ -118,11 +119,13 @@ impl<'c> StandInSearch<'c> {
             self.suspects_in_template_error(error)
         };
         suspects.retain(|suspect| self.is_unset(&suspect.pointer));
-        // Required values come first. Where the chart offers a choice, a password changes the
-        // least.
+        // Required values come first (`false` sorts first), and then passwords. If the chart asks
+        // for `password` or `existingSecret`, a made-up password changes the least.
         suspects.sort_by_key(|suspect| (!suspect.is_required, !is_password_at(&suspect.pointer)));
 
         for SuspectValue { pointer: json_pointer, is_required } in suspects {
+            // A value gets its list of proposals the first time. If it is a suspect again, its last
+            // stand-in did not help, and the next one on that list is taken.
             let proposals = self.proposals(&json_pointer).into_iter();
             let untried = self.untried.entry(json_pointer.clone()).or_insert(proposals);
             if let Some(StandInProposal { value, is_marker }) = untried.next() {
@@ -132,7 +135,8 @@ impl<'c> StandInSearch<'c> {
         None
     }
 
-    /// Whether a value is missing or empty, and can be set without replacing a value above it.
+    /// Whether a value is missing or empty, and can be set without replacing a value above it. With
+    /// `auth: false`, setting `auth.password` would replace `auth`.
     fn is_unset(&self, json_pointer: &str) -> bool {
         if pointer::get(&self.values, json_pointer).is_some_and(is_given) {
             return false;
@@ -151,6 +155,7 @@ impl<'c> StandInSearch<'c> {
             error.split([' ', '(', ')']).filter_map(parse_file_and_line).collect();
         let Some((outermost_template, _)) = locations.first() else { return Vec::new() };
         let prefix = values_prefix(outermost_template);
+        // Helm uses these words for a failed `required` or `fail`, which this file calls a check.
         let is_failed_check = error.contains("execution error");
 
         let mut suspects: Vec<SuspectValue> = Vec::new();
@@ -166,14 +171,15 @@ impl<'c> StandInSearch<'c> {
             return suspects;
         }
 
-        // Helm names the outermost template, but the check may be in a helper.
+        // Helm names the outermost template, but the check may be in a helper that it includes.
+        // Find the check by its message.
         for action in &self.checks {
             if action.strings().any(|message| is_quoted_in(error, message)) {
                 suspects.extend(self.suspects_in_action(action, &prefix, is_failed_check));
             }
         }
 
-        // The message of the check may name values.
+        // The message may name values, as in `set auth.password or auth.existingSecret`.
         for word in error.split(|letter: char| !letter.is_alphanumeric() && !"._-".contains(letter))
         {
             let key = word.trim_matches('.').trim_start_matches("Values.");
@@ -200,11 +206,10 @@ impl<'c> StandInSearch<'c> {
         let mut suspects = Vec::new();
         for pointer_in_subchart in &action.values {
             let json_pointer = in_top_chart(prefix, pointer_in_subchart);
-            // Any other error about a missing value is a mistake in the chart.
-            if is_demanded
-                || is_password_at(pointer_in_subchart)
-                || self.untried.contains_key(&json_pointer)
-            {
+            // A value that has a stand-in already may need a better one. Any other error about a
+            // missing value, such as a nil pointer, is a mistake in the chart and gets no stand-in.
+            let has_stand_in = self.untried.contains_key(&json_pointer);
+            if is_demanded || is_password_at(pointer_in_subchart) || has_stand_in {
                 suspects.push(SuspectValue { pointer: json_pointer, is_required });
             }
         }
@@ -246,6 +251,7 @@ impl<'c> StandInSearch<'c> {
         let text = if is_password_at(json_pointer) {
             STAND_IN_PASSWORD.to_owned()
         } else {
+            // The number gives each value a marker of its own.
             format!("{STAND_IN_PREFIX}{:02}", self.untried.len())
         };
         let min_length = schema["minLength"].as_u64().unwrap_or(0).min(MAX_MARKER_LENGTH);
@@ -358,6 +364,7 @@ fn refused_in_entry(entry: &str) -> Vec<String> {
     if let Some((key, _)) = reason.split_once(" is required") {
         vec![pointer::join(&json_pointer, key)]
     } else if reason.starts_with("missing propert") {
+        // In `missing properties 'a', 'b'`, every second part is between quotes.
         let quoted_keys = reason.split('\'').skip(1).step_by(2);
         quoted_keys.map(|key| pointer::join(&json_pointer, key)).collect()
     } else {

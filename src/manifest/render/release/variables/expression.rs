@@ -28,6 +28,7 @@ pub(super) fn expand(
     while let Some(start) = rest.find('$') {
         expanded.push_str(&rest[..start]);
         rest = &rest[start..];
+        // This is no reference: `$$` becomes one `$`, and a single `$` stays.
         if !rest.starts_with("${") {
             expanded.push('$');
             rest = rest.strip_prefix("$$").unwrap_or(&rest[1..]);
@@ -53,7 +54,8 @@ pub(super) fn expand(
     Ok(expanded + rest)
 }
 
-/// Returns the position of the `}` that ends the reference at the start of a text.
+/// Returns the position of the `}` that ends the reference at the start of a text. Only `${` opens
+/// a nested reference; a plain `{` does not.
 fn closing_brace(text: &str) -> Option<usize> {
     let mut depth = 0;
     for (position, brace) in text.match_indices(['{', '}']) {
@@ -79,6 +81,7 @@ fn evaluate(
     // `${#NAME}` is the length of the value.
     let wants_length = expression.starts_with('#');
     let expression = expression.strip_prefix('#').unwrap_or(expression);
+    // For `NAME:=default`, the function is `:=default`.
     let (name, function) = split_name(expression);
     if name.is_empty() {
         return Err(unsupported_form());
@@ -100,6 +103,7 @@ fn evaluate(
     };
     match result {
         Some(result) if !wants_length => Ok(result),
+        // The function is not supported, or is combined with a length, as in `${#NAME:=x}`.
         _ => Err(unsupported_form()),
     }
 }
@@ -159,6 +163,7 @@ fn trim<'v>(operator: &str, pattern: &str, value: &'v str) -> Option<&'v str> {
             "#" => value.split_once(literal).map(|(_, after)| after),
             "##" => value.rsplit_once(literal).map(|(_, after)| after),
             "%" => value.rsplit_once(literal).map(|(before, _)| before),
+            // This is `%%`.
             _ => value.split_once(literal).map(|(before, _)| before),
         }
     } else if is_prefix {
@@ -177,7 +182,8 @@ fn replace(operator: &str, argument: &str, value: &str, guard: &Guard) -> Option
     }
     let (old, new) = argument.split_once('/')?;
 
-    // The guard remembers a refusal, and `expand` reports it.
+    // If the result is too large, the guard stays exhausted. `expand` then fails at its next
+    // `spend`, so the error need not be returned here.
     let added_length = value.matches(old).count().saturating_mul(new.len());
     guard.spend(Cost::Text, added_length).ok()?;
 

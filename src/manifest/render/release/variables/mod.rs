@@ -37,10 +37,11 @@ pub(in crate::manifest) struct Variables {
     /// Why all variables that are not in `values` are unknown. It is set if a ConfigMap or Secret
     /// cannot be read, because that source may have any variable.
     others: Option<Unknown>,
-    /// Whether Flux fills in defaults even if there is no variable.
+    /// Whether Flux fills in defaults even if there is no variable (`substituteStrategy: Always`).
     pub(super) is_always_used: bool,
     /// The hashes of the ConfigMaps and Secrets that are built from other folders. Nested
-    /// Kustomizations may use those as sources.
+    /// Kustomizations may use those as sources. The hashes only serve to make the fingerprint of
+    /// the release change with them.
     pub(in crate::manifest) supplied: Vec<String>,
     /// The Secrets that values come from.
     pub(in crate::manifest) secrets: Vec<Value>,
@@ -108,6 +109,8 @@ impl Variables {
         self.values.insert(name.to_owned(), Err(Unknown { reason, version: as_text(value) }));
     }
 
+    /// Records that a ConfigMap or Secret cannot be read. Every variable that no other source sets
+    /// is then unknown for this reason.
     pub(super) fn add_unreadable_source(&mut self, reason: String) {
         self.others = Some(Unknown::because(reason));
     }
@@ -127,7 +130,7 @@ impl Variables {
         };
 
         // Any password does for a test. Many repositories give all variables of a Secret the prefix
-        // `SECRET_`.
+        // `SECRET_`, so the prefix is ignored: `SECRET_DOMAIN` is no password.
         if is_password(name.trim_start_matches("SECRET_")) {
             Ok(STAND_IN_PASSWORD)
         } else {
@@ -175,8 +178,10 @@ fn disables_substitution(object: &Object) -> bool {
 }
 
 /// Puts the reference back into each field that the API server refuses because it is no longer a
-/// string, and records the reference as unresolved. `retyped` has the original text of each field
-/// whose type has changed, by its JSON pointer.
+/// string, and records the reference as unresolved. For example, `value: "${PORT}"` in `env`
+/// becomes the number 6379, but must be a string.
+///
+/// `retyped` has the original text of each field whose type has changed, by its JSON pointer.
 fn restore_refused_fields(
     object: &mut Object,
     mut retyped: BTreeMap<String, String>,
@@ -275,12 +280,12 @@ impl Substitution<'_> {
         json_pointer: &str,
     ) -> Result<(), GuardError> {
         for (index, item) in items.iter_mut().enumerate() {
-            if item.is_null() {
-                continue;
-            }
+            let was_null = item.is_null();
             self.replace_in_value(item, &pointer::item(json_pointer, index))?;
-            // The API server reads a null among strings as an empty string.
-            if item.is_null() {
+
+            // An item `${EMPTY}` becomes null, which the API server reads as an empty string in a
+            // list of strings.
+            if item.is_null() && !was_null {
                 *item = "".into();
             }
         }
@@ -312,6 +317,7 @@ impl Substitution<'_> {
         json_pointer: &str,
     ) -> Result<Value, GuardError> {
         let expanded = self.expand(written, json_pointer)?;
+        // A text that keeps its quotes stays a string. Without quotes, `${PORT}` becomes a number.
         if expanded == written || needs_quotes(written) {
             return Ok(expanded.into());
         }

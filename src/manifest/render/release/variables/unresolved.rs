@@ -25,7 +25,8 @@ pub(in crate::manifest) struct UnresolvedVariables {
     /// The references that stayed in the objects, as they are written, each with why its value is
     /// unknown.
     references: BTreeMap<String, Unknown>,
-    /// The variables that became empty, each with its first use.
+    /// The variables that have neither a value nor a default, each with its first use. Flux
+    /// replaces them with an empty text.
     pub(in crate::manifest) unset: BTreeMap<String, Place>,
 }
 
@@ -102,7 +103,7 @@ impl UnresolvedVariables {
         let uses = self.uses_by(workload, index);
         let first = uses.first()?;
 
-        // Only the name is shown, because a default may be a password.
+        // Only the name is shown, because the default in `${NAME:=default}` may be a password.
         let (name, _) = split_name(first.reference.split("${").nth(1)?);
         let reason =
             format!("the Flux variable {name} cannot be substituted: {}", first.unknown.reason);
