@@ -56,13 +56,18 @@ pub(crate) struct FixLine {
 fn parse_description(description: &str) -> (String, Vec<FixLine>) {
     let mut explanation = String::new();
     let mut fixes = Vec::new();
-    for mut line in description.lines().map(str::trim) {
-        if let Some((label @ ("Fix" | "Unsafe fix"), rest)) = line.split_once(':') {
-            fixes.push(FixLine { text: String::new(), is_safe: label == "Fix" });
-            line = rest;
-        }
+    for line in description.lines().map(str::trim) {
+        let new_text = match line.split_once(':') {
+            Some((label @ ("Fix" | "Unsafe fix"), after_label)) => {
+                fixes.push(FixLine { text: String::new(), is_safe: label == "Fix" });
+                after_label
+            }
+            _ => line,
+        };
+
+        // The line continues the latest fix, or the explanation if no fix has begun.
         let text = fixes.last_mut().map_or(&mut explanation, |fix| &mut fix.text);
-        let words: Vec<&str> = text.split_whitespace().chain(line.split_whitespace()).collect();
+        let words: Vec<&str> = text.split_whitespace().chain(new_text.split_whitespace()).collect();
         *text = words.join(" ");
     }
 
@@ -90,8 +95,8 @@ pub(crate) struct Definition {
     parameters: Vec<StepParameter>,
 }
 
-/// Returns the built-in definitions. They keep the steps of earlier releases working that only
-/// combine more general steps.
+/// Returns the built-in definitions. Earlier releases had special steps that more general ones can
+/// now express. These definitions keep the old steps working.
 pub(crate) fn built_in() -> &'static [Definition] {
     static ALL: LazyLock<Vec<Definition>> = LazyLock::new(|| {
         let feature =
@@ -187,6 +192,7 @@ impl Definition {
         let (explanation, fixes) =
             parse_description(scenario.description.as_deref().unwrap_or_default());
         let mut keywords = vec!["Given", "When", "Then"];
+        // This moves the keyword of the first step to the front, because `false` sorts first.
         keywords.sort_by_key(|word| *word != keyword(first_step.ty));
         Ok(Self {
             name: name.clone(),
@@ -243,7 +249,7 @@ impl Definition {
     pub(super) fn fixes_for(&self, text: &str) -> Vec<FixLine> {
         let mut fixes = self.fixes.clone();
         for fix in &mut fixes {
-            fix.text = fill_in(&fix.text, &self.values_in(text), |_| None);
+            fix.text = fill_in(&fix.text, &self.values_in(text), ignore_quotes);
         }
         fixes
     }
@@ -345,7 +351,8 @@ fn compile(name: &str) -> CompiledName {
         pattern.push_str(&regex::escape(literal_text));
         pattern.push_str(syntax.pattern);
         parameters.push(StepParameter { name: groups[1].to_owned(), is_quoted });
-        consumed = placeholder.end() + usize::from(is_quoted);
+        let closing_quote_length = usize::from(is_quoted);
+        consumed = placeholder.end() + closing_quote_length;
     }
 
     let rest = &name[consumed..];
@@ -375,7 +382,7 @@ fn fill_in_step(template: &gherkin::Step, values: &[(&str, String)]) -> gherkin:
     let mut step = template.clone();
     step.value = fill_in(&step.value, values, open_quote);
     for text in texts_below(&mut step) {
-        *text = fill_in(text, values, |_| None);
+        *text = fill_in(text, values, ignore_quotes);
     }
     step
 }
@@ -400,6 +407,11 @@ fn fill_in(
     filled.into_owned()
 }
 
+/// Replaces [`open_quote`] for texts in which quotes mean nothing, such as the cells of a table.
+fn ignore_quotes(_text: &str) -> Option<char> {
+    None
+}
+
 /// Returns the quote that is open at the end of `text`. The apostrophe of `master's` opens none.
 fn open_quote(text: &str) -> Option<char> {
     let mut open = None;
@@ -408,6 +420,7 @@ fn open_quote(text: &str) -> Option<char> {
     while let Some(letter) = letters.next() {
         let opens_quote = letter == '"' || (letter == '\'' && previous == ' ');
         match open {
+            // An escaped character cannot close the quote.
             Some(_) if letter == '\\' => _ = letters.next(),
             Some(quote) if letter == quote => open = None,
             None if opens_quote => open = Some(letter),

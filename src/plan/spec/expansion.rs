@@ -56,14 +56,16 @@ impl fmt::Display for StepLine {
     }
 }
 
-/// Where a step of a definition comes from.
+/// Where a step of a definition comes from, and what it inherits from there.
 #[derive(Clone, Debug)]
 struct StepOrigin {
     /// The line of the scenario, then one line for each user definition on the way to the step.
     lines: Vec<StepLine>,
-    /// See [`StepList::role`].
+    /// Whether the step is a precondition, an action or a check of the scenario. See
+    /// [`StepList::role`].
     role: StepType,
-    /// The fixes of the outermost definition that has any.
+    /// The advice to show if the step fails: the `Fix:` lines of the outermost definition that has
+    /// any.
     fixes: Vec<FixLine>,
 }
 
@@ -72,7 +74,7 @@ struct StepOrigin {
 #[derive(Clone, Debug, Default)]
 pub struct StepList {
     steps: Vec<Step>,
-    /// One for each step; `None` if the scenario itself has the step.
+    /// The origin of each step. It is `None` if the step is written in the scenario itself.
     origins: Vec<Option<StepOrigin>>,
 }
 
@@ -84,8 +86,8 @@ impl StepList {
         self.origins[index].as_ref().map_or(self.steps[index].ty, |origin| origin.role)
     }
 
-    /// Returns the fixes that the definitions around a step advise for when it fails. Only a `Then`
-    /// has any.
+    /// Returns the advice to show if the step fails, from the `Fix:` lines of the definition that
+    /// it comes from. Only a `Then` has any.
     pub(crate) fn fixes(&self, index: usize) -> &[FixLine] {
         match self.origins.get(index) {
             Some(Some(origin)) if self.steps[index].ty == StepType::Then => &origin.fixes,
@@ -165,8 +167,8 @@ impl Scenario {
         self.source_lines(index)[0].with_keyword()
     }
 
-    /// Whether the step with this index comes from the same line of the scenario as the one before
-    /// it.
+    /// Whether this step and the one before it were expanded from the same line of the scenario. If
+    /// a line expands to three steps, this is true for the second and the third.
     pub(crate) fn continues_previous_step(&self, index: usize) -> bool {
         let is_from_definition = self.steps.origins[index].is_some();
         match &self.steps[..=index] {
@@ -228,12 +230,12 @@ impl<'d> StepExpander<'d> {
         origin: StepOrigin,
         scope: DefinitionScope,
     ) -> Result<(), SpecError> {
-        let outermost = &origin.lines[0];
-        let innermost = &origin.lines[origin.lines.len() - 1];
+        let scenario_line = &origin.lines[0];
+        let own_line = &origin.lines[origin.lines.len() - 1];
 
         let user_definition = match scope {
             DefinitionScope::UserThenBuiltIn => {
-                self.find_user_definition(&step, &innermost.place)?
+                self.find_user_definition(&step, &own_line.place)?
             }
             DefinitionScope::BuiltInOnly => None,
         };
@@ -246,22 +248,24 @@ impl<'d> StepExpander<'d> {
             self.expanded.origins.push(is_inside_definition.then_some(origin));
             return Ok(());
         };
-        self.require_no_recursion(definition, &innermost.place)?;
+        self.require_no_recursion(definition, &own_line.place)?;
 
         self.call_stack.push(definition);
         for mut inner_step in
             normalize_steps(definition.steps_for(&step.value), self.user_definitions)
         {
-            // A built-in definition hands the text or table below its use to its steps.
+            // A step that uses a built-in definition may have a doc string or a table below it.
+            // Each step of the definition gets a copy.
             if is_built_in {
                 inner_step.docstring.clone_from(&step.docstring);
                 inner_step.table.clone_from(&step.table);
             }
-            self.count_against_limits(&inner_step, outermost)?;
+            self.count_against_limits(&inner_step, scenario_line)?;
 
             let mut inner_origin = origin.clone();
-            // Inside a check, each step has the role of its own keyword. Elsewhere it inherits the
-            // role of the use, unless it is a `Given`.
+            // If a definition is used as a `Then`, each of its steps has the role of its own
+            // keyword. Otherwise its steps inherit the role of the use: a `Then` inside a
+            // definition that is used as a `When` counts as a `When`. A `Given` always stays one.
             if inner_origin.role == StepType::Then || inner_step.ty == StepType::Given {
                 inner_origin.role = inner_step.ty;
             }
@@ -331,8 +335,13 @@ impl<'d> StepExpander<'d> {
         Err(SpecError::Form { place: used_at.clone(), problem })
     }
 
-    /// Counts a step that a definition adds, and fails at `outermost` if a limit is exceeded.
-    fn count_against_limits(&mut self, step: &Step, outermost: &StepLine) -> Result<(), SpecError> {
+    /// Counts a step that a definition adds. If a limit is exceeded, the error points to
+    /// `scenario_line`, where the expansion began.
+    fn count_against_limits(
+        &mut self,
+        step: &Step,
+        scenario_line: &StepLine,
+    ) -> Result<(), SpecError> {
         let cells = step.table.iter().flat_map(|table| table.rows.iter().flatten());
         let texts = cells.chain(&step.docstring).chain([&step.value]);
         self.added_bytes += texts.map(String::len).sum::<usize>();
@@ -345,9 +354,9 @@ impl<'d> StepExpander<'d> {
                 format!("{MAX_STEPS} steps, {} MiB or {MAX_DEPTH} levels", MAX_BYTES >> 20);
             let problem = format!(
                 "`{}` expands to more than {limits}; use fewer definitions",
-                outermost.text
+                scenario_line.text
             );
-            return Err(SpecError::Form { place: outermost.place.clone(), problem });
+            return Err(SpecError::Form { place: scenario_line.place.clone(), problem });
         }
         Ok(())
     }

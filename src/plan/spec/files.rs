@@ -22,6 +22,7 @@ pub(super) struct FeatureListing {
     pub(super) files: Vec<PathBuf>,
     /// A message for each skipped path, with the reason.
     pub(super) remarks: BTreeSet<String>,
+    /// The paths that could not be read. [`Self::scan`] turns each into an error or a remark.
     unreadable: Vec<(PathBuf, io::Error)>,
 }
 
@@ -33,6 +34,7 @@ impl FeatureListing {
     pub(super) fn scan(features_folder: &Path, root: &BaseFolder) -> Result<Self, SpecError> {
         let mut listing = Self::walk(features_folder, root);
 
+        // The walk has listed every feature file. Their tags decide which of them stay listed.
         let mut tagged = Vec::new();
         for path in std::mem::take(&mut listing.files) {
             match fs::read(path.under(root)) {
@@ -48,11 +50,13 @@ impl FeatureListing {
             .map(|file| listing.outermost_foreign_folder(features_folder, &file.path))
             .collect();
 
+        // An unreadable path is an error if it may hold guarantees, which would then go untested.
+        // Any other, such as a broken link `web/driver` in another suite, only gets a remark.
         for (path, cause) in std::mem::take(&mut listing.unreadable) {
             let folder = listing.outermost_foreign_folder(features_folder, &path);
-            let is_own_feature = is_feature(&path) && !foreign_suites.contains(&folder);
-            let may_hold_guarantees = folder == path || is_own_feature;
-            if may_hold_guarantees {
+            let is_beside_own_files = folder == path;
+            let may_be_own_feature = is_feature(&path) && !foreign_suites.contains(&folder);
+            if is_beside_own_files || may_be_own_feature {
                 return Err(SpecError::Unreadable { path, cause });
             }
             listing.skip(&path, &format!("it cannot be read: {cause}"));
@@ -68,6 +72,7 @@ impl FeatureListing {
     fn walk(features_folder: &Path, root: &BaseFolder) -> Self {
         let mut listing = Self::default();
         let mut pending = BTreeSet::from([features_folder.to_owned()]);
+        // The guard remembers each path that it is asked about.
         let guard = Guard::default();
 
         while let Some(path) = pending.pop_first() {
@@ -92,7 +97,8 @@ impl FeatureListing {
                 }
                 Ok(_) if !guard.is_first_visit(root.canonicalize(&path)) => continue,
                 Ok(_) => root.entries(&path),
-                // A broken link that is named neither like a feature nor like a folder.
+                // A broken link such as `README.md` is ignored. One such as `orders` or
+                // `orders.feature` may have led to features, so it counts as unreadable.
                 Err(_) if is_nested && !is_feature(&path) && path.extension().is_some() => {
                     continue;
                 }
@@ -109,12 +115,13 @@ impl FeatureListing {
     }
 
     /// Returns the largest subfolder of `features_folder` that contains `path` and none of the
-    /// system's files. Returns `path` itself if there is no such folder.
+    /// system's files, such as `web` for `web/login/a.feature`. Returns `path` itself if there is
+    /// no such folder.
     fn outermost_foreign_folder(&self, features_folder: &Path, path: &Path) -> PathBuf {
-        let is_without_own = |folder: &&Path| {
+        let is_foreign = |folder: &&Path| {
             *folder != features_folder && !self.files.iter().any(|file| file.starts_with(folder))
         };
-        path.ancestors().take_while(is_without_own).last().unwrap_or(path).to_owned()
+        path.ancestors().take_while(is_foreign).last().unwrap_or(path).to_owned()
     }
 
     fn skip(&mut self, path: &Path, reason: &str) {
@@ -149,8 +156,8 @@ fn own_files(files: &[TaggedFile], features_folder: &Path) -> Vec<PathBuf> {
         }
     }
 
-    // If no file qualifies, all count. The user then gets an error that says what the first one
-    // lacks.
+    // If no file looks like the system's, all are read. The user then learns what is wrong with
+    // the first one, such as a scenario outside a Rule, and not just that no feature was found.
     if own.is_empty() {
         return files.iter().map(|file| file.path.clone()).collect();
     }
@@ -164,7 +171,7 @@ fn is_feature(path: &Path) -> bool {
 /// Whether an entry of a folder belongs to git, to this tool or to an editor.
 fn belongs_to_tool(entry: &Path) -> bool {
     let name = entry.file_name().unwrap_or_default();
-    // Editors lock a file by a link of this name.
+    // An editor locks `a.feature` by creating a link named `.#a.feature`.
     name == ".git" || name == ".redis-conformance" || name.to_string_lossy().starts_with(".#")
 }
 
@@ -193,7 +200,8 @@ struct IdTags {
     /// The families of the tags on Rules. Tags on a feature, a scenario or examples are left out,
     /// because other suites put ticket numbers there.
     on_rules: BTreeSet<String>,
-    /// Like `on_rules`, but tags in lower case count too.
+    /// Like `on_rules`, but a mistyped id such as `@shop-2` counts too. Its file then gets an error
+    /// instead of being skipped.
     on_rules_in_any_case: BTreeSet<String>,
     /// Whether the file has the tag `@step`, which defines a step.
     defines_steps: bool,
@@ -206,7 +214,8 @@ impl IdTags {
         let non_rule_tags = tags_outside_rule_headings(&text);
         let mut tags = Self { defines_steps: has_definitions(&text), ..Self::default() };
 
-        // Tags stand above their heading, so the file is read from its end.
+        // Tags stand above their heading, so the file is read from its end. Tags count as a Rule's
+        // unless they are clearly on something else, so that those above a misspelt `Rul:` count.
         let mut is_on_rule = true;
         for line in text.lines().rev().map(str::trim) {
             if line.is_empty() || line.starts_with('#') {
@@ -224,7 +233,8 @@ impl IdTags {
             {
                 let family = tag.split('-').next().unwrap_or_default().to_uppercase();
                 if is_on_rule && !non_rule_tags.contains(tag) {
-                    if is_guarantee_id(tag) {
+                    let is_in_capitals = is_guarantee_id(tag);
+                    if is_in_capitals {
                         tags.on_rules.insert(family.clone());
                     }
                     tags.on_rules_in_any_case.insert(family.clone());
@@ -261,7 +271,7 @@ pub(super) fn has_definitions(text: &str) -> bool {
         .any(|tag| tag.strip_prefix('@') == Some(STEP_TAG))
 }
 
-/// The text of a feature file, whichever editor saved it.
+/// Reads the text of a feature file. A byte order mark and Windows line ends are accepted.
 pub(super) fn read_text(path: &Path, root: &BaseFolder) -> Result<String, SpecError> {
     let bytes = fs::read(path.under(root))
         .map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;

@@ -18,7 +18,8 @@ const ZERO_WIDTH_SPACE: char = '\u{200b}';
 /// Returns the steps as their author meant them:
 ///
 /// - `*` continues the step before it, as `And` does.
-/// - A request between two checks is a `When`.
+/// - A step that sends a request or waits is an action, so it becomes a `When` even if it is
+///   written as an `And` between two checks.
 /// - Typographic quotes and spaces in pasted text become plain ones.
 pub(crate) fn normalize_steps(
     steps: impl IntoIterator<Item = Step>,
@@ -29,6 +30,7 @@ pub(crate) fn normalize_steps(
     let mut previous_type = None;
 
     for (index, step) in steps.iter_mut().enumerate() {
+        // The parser takes every `*` for a `Given`, and also an `And` or `But` that follows it.
         let parsed_type = step.ty;
         if let Some(previous_type) = previous_type
             && ["*", "And", "But"].contains(&step.keyword.trim())
@@ -46,12 +48,14 @@ pub(crate) fn normalize_steps(
             step.value = tidy;
         }
 
-        // A request or wait under `Then` becomes a `When`. The last step is left alone, and so is a
-        // fault anywhere, because those may be meant as checks.
+        // A request or wait under `Then` becomes a `When`. The last step is left alone, because it
+        // may be meant as a check. For the same reason, a step that injects a fault never changes.
         let is_last = index + 1 == count;
         if step.ty == StepType::Then && !is_last && is_request_or_wait(step) {
             step.ty = StepType::When;
         } else if step.ty != parsed_type && is_defined_only_as(parsed_type, step, definitions) {
+            // The type of the previous step does not fit. For example, `* Redis runs` exists only
+            // as a `Given`, and would be undefined if it continued a `When`.
             step.ty = parsed_type;
         }
     }
@@ -82,18 +86,20 @@ fn is_defined_step_text(text: &str, definitions: &[Definition]) -> bool {
         .any(|ty| is_defined(&step(ty), definitions))
 }
 
-/// Returns the text with straight quotes and single spaces. Text between double quotes stays,
-/// except for no-break spaces between curly quotes.
+/// Returns the text with straight quotes and single spaces: `the  key “a”` becomes `the key "a"`.
+///
+/// Text in double quotes is a value, and is not changed. The exception is a value in curly quotes,
+/// whose no-break spaces become plain ones.
 fn tidied(text: &str) -> String {
     let mut tidy = String::new();
+    // The quote that opened the current value, or `None` outside of a value.
     let mut open_quote = None;
     for letter in text.chars() {
         let is_straight_quote = letter == '"' && !tidy.ends_with('\\');
         let is_curly_quote = "“”„".contains(letter) && open_quote != Some('"');
         match letter {
             _ if is_straight_quote || is_curly_quote => {
-                // The quote opens a string, or closes the open one.
-                open_quote = open_quote.xor(Some(letter));
+                open_quote = if open_quote.is_some() { None } else { Some(letter) };
                 tidy.push('"');
             }
             NO_BREAK_SPACE if open_quote.is_some_and(|quote| quote != '"') => tidy.push(' '),
@@ -111,7 +117,8 @@ fn tidied(text: &str) -> String {
     tidy
 }
 
-/// A line of a description that was meant to run.
+/// A line that was meant as a step, but that Gherkin reads as part of a description, so that it
+/// would never run.
 pub(super) struct LostLine<'f> {
     pub(super) text: &'f str,
     /// The line of the heading above it.
@@ -198,7 +205,8 @@ fn problem_above_steps(
                 && is_defined_step_text(step, definitions)
         }
         None if is_keyword && begins_sentence => true,
-        // Its keyword may be missing, mistyped, or after the mark of a list.
+        // These are, in this order: `Redis runs` without a keyword, `Gvien Redis runs` with a
+        // mistyped one, and `- Given Redis runs` as the item of a list.
         None => {
             is_defined_step_text(&line, &[])
                 || is_defined_step_text(rest, definitions)

@@ -1,7 +1,8 @@
 //! Reads a user's Markdown document into sections, each with its heading and line.
 //!
-//! Guarantees, the `Rule`s of feature files, cite these sections as the source of their promises. A
-//! section is "covered" if a guarantee cites it or a section that contains it.
+//! A guarantee is a `Rule` of a feature file. It can cite a section, such as `Backup`, as the
+//! source of its promise. A section is "covered" if a guarantee cites it or a section that contains
+//! it.
 
 use crate::manifest::Place;
 use anyhow::{Context as _, ensure};
@@ -79,15 +80,17 @@ impl Markdown {
         };
 
         let mut place = Place { line: 1, ..Place::of_file(path) };
-        let mut counted_bytes = 0;
+        let mut previous_heading_start = 0;
         for (index, MarkdownHeading { title: heading, level, range }) in
             headings.iter().cloned().enumerate()
         {
-            place.line += text[counted_bytes..range.start].matches('\n').count() as u64;
-            counted_bytes = range.start;
+            place.line += text[previous_heading_start..range.start].matches('\n').count() as u64;
+            previous_heading_start = range.start;
 
+            // The parent is the nearest earlier section with fewer `#` in its heading.
+            let previous_section = index.checked_sub(1);
             let parent = document
-                .self_and_ancestors(index.checked_sub(1))
+                .self_and_ancestors(previous_section)
                 .find(|ancestor| document.sections[*ancestor].level < level);
             let body = text[range.end..heading_start(index + 1)].to_owned();
             document.by_normalized_heading.entry(normalized(&heading)).or_default().push(index);
@@ -103,19 +106,22 @@ impl Markdown {
         document
     }
 
-    /// Returns the index of a section and those of its ancestors, the nearest first.
+    /// Returns the index of a section and those of its ancestors, the nearest first. `None` gives
+    /// no indexes.
     pub(crate) fn self_and_ancestors(&self, index: Option<usize>) -> impl Iterator<Item = usize> {
         std::iter::successors(index, |index| self.sections[*index].parent)
     }
 
     /// Whether the section with this index is the document's title: it is the first, and the next
-    /// one is a subsection of it.
+    /// one, if there is one, is a subsection of it.
     pub(crate) fn is_title(&self, index: usize) -> bool {
         index == 0 && self.sections.get(1).is_none_or(|second| second.parent.is_some())
     }
 
-    /// Returns the section itself or its nearest ancestor that a guarantee cites, if any. A title
-    /// that spans the whole document covers only its own text.
+    /// Returns the section itself or its nearest ancestor that a guarantee cites, if any.
+    ///
+    /// A first section that contains all others, such as `# Redis` above `## Access`, covers only
+    /// its own text. Otherwise one citation of it would cover the whole document.
     pub(crate) fn covering_section(&self, index: usize) -> Option<&Section> {
         let candidates = self
             .self_and_ancestors(Some(index))
@@ -144,10 +150,15 @@ impl Markdown {
     }
 
     /// Returns the indexes of the sections that a citation such as `Backup` or
-    /// `Operations > Backup` can mean. Exact headings win over similar ones.
+    /// `Operations > Backup` can mean.
+    ///
+    /// Headings are compared without their number, case and punctuation, so `Backup` also finds
+    /// `1. Backup`. But if some headings match exactly, only those are returned.
     pub(crate) fn find(&self, cited: &str) -> Vec<usize> {
         let mut heading = cited;
         let mut similar = self.sections_named_like(cited);
+        // A heading may itself contain ` > `, so the citation is split only if the whole is not
+        // found.
         if similar.is_empty()
             && let Some((parent, child)) = cited.rsplit_once(" > ")
         {
@@ -189,6 +200,7 @@ fn headings(text: &str) -> Vec<MarkdownHeading> {
     options.set(Options::ENABLE_YAML_STYLE_METADATA_BLOCKS, text.starts_with("---"));
 
     let mut headings: Vec<MarkdownHeading> = Vec::new();
+    // The number of open elements. A heading inside a list or a quote starts at a depth above 0.
     let mut depth = 0;
     for (event, range) in Parser::new_ext(text, options).into_offset_iter() {
         match event {
@@ -214,7 +226,8 @@ fn headings(text: &str) -> Vec<MarkdownHeading> {
     headings
 }
 
-/// A heading without its number, case, punctuation and emoji.
+/// Returns a heading without its number, case, spaces, punctuation and emoji: `2. Daily work!`
+/// becomes `dailywork`. A heading without any letter is returned as it is.
 fn normalized(heading: &str) -> String {
     let words = heading.trim_start_matches(|letter: char| !letter.is_alphabetic());
     if words.is_empty() {

@@ -165,6 +165,8 @@ impl FeatureFile {
         let Some(lost_line) = intent::find_lost_step(&self.feature, definitions) else {
             return Ok(());
         };
+        // The parser gives no line numbers within a description, so the line is searched for below
+        // its heading. If it is not found, the error points to the heading.
         let text = files::read_text(&self.file, root)?;
         let offset = text
             .lines()
@@ -206,7 +208,8 @@ impl Document {
         for file in &files {
             file.require_no_lost_step(&definitions, root)?;
         }
-        // A definition must also work if no scenario uses it yet.
+        // Expand an example use of each definition, only to find its errors. A definition that
+        // calls itself, for example, is then reported even if no scenario uses it yet.
         for definition in &definitions {
             expand([&definition.sample()], &definition.place.file, &definitions)?;
         }
@@ -290,7 +293,7 @@ impl Document {
         Ok((Self::read_together(&listing.files, root)?, Vec::from_iter(listing.remarks)))
     }
 
-    /// The line of the Rule with this id.
+    /// Reads the file again, and returns the location of the Rule with this id.
     pub(crate) fn place_of(&self, id: &str, root: &BaseFolder) -> Result<Place, SpecError> {
         let rules = FeatureFile::read(&self.path, root)?.feature.rules;
         let rule = rules.iter().find(|rule| rule.tags.iter().any(|tag| tag == id));
@@ -306,13 +309,16 @@ fn is_draft(rule: &gherkin::Rule) -> bool {
     rule.tags.iter().any(|tag| tag == DRAFT_TAG)
 }
 
+/// Fails if a scenario inside a Rule is clearly meant to define a step.
 fn require_definitions_outside_rules(
     feature: &gherkin::Feature,
     file: &Arc<PathBuf>,
 ) -> Result<(), SpecError> {
     for rule in &feature.rules {
         for scenario in rule.scenarios.iter().filter(|scenario| is_definition(scenario)) {
-            // On a scenario that proves its Rule, `@step` is a tag like any other.
+            // The tag alone is no error, because an ordinary scenario may be tagged `@step` too.
+            // But it is meant as a definition if its Rule is a draft, or if its name has a
+            // parameter such as `<name>` and no Examples fill that in.
             let has_parameter = scenario.examples.is_empty() && scenario.name.contains('<');
             if has_parameter || is_draft(rule) {
                 let problem = format!(
@@ -416,8 +422,8 @@ fn build_scenarios(
     Ok(scenarios)
 }
 
-/// Whether any step checks something. The step that begins the recommendations checks nothing
-/// itself.
+/// Whether any step checks something. The `Then` step that turns the failures of later steps into
+/// warnings does not count, because it checks nothing itself.
 fn has_check(steps: &StepList) -> bool {
     steps.with_roles().any(|(step, role)| {
         role == gherkin::StepType::Then && !Property::BeginsRecommendations.applies_to(step)
@@ -448,7 +454,7 @@ fn single_id(
 /// the family that most Rules have is taken for the ids.
 fn ids_of<'r>(rule: &'r gherkin::Rule, all_rules: &[gherkin::Rule]) -> Vec<&'r String> {
     let ids = rule.tags.iter().filter(|tag| is_guarantee_id(tag));
-    // Reversed, so that the first tag wins a tie.
+    // `max_by_key` returns the last of equal elements, so reversing lets the first tag win a tie.
     let most_common = ids.clone().rev().max_by_key(|id| family_size(id, all_rules));
     let Some(most_common) = most_common else { return Vec::new() };
     ids.filter(|id| is_same_family(id, most_common)).collect()

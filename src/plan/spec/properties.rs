@@ -2,8 +2,8 @@
 //! fault".
 //!
 //! Code that must know what a step does before it runs asks for a property, and never reads the
-//! step's text. That includes the dry run, which checks features without starting anything, and
-//! `gate`, which compares a change with its base, the version before it.
+//! step's text. Two such users are the dry run, which checks features without starting anything,
+//! and the command `gate`, which compares a change with the version before it, called the base.
 
 use cucumber::gherkin::{Step, StepType};
 use cucumber_rs::codegen::{Regex, inventory};
@@ -16,20 +16,22 @@ use std::{collections::BTreeMap, sync::LazyLock};
 pub(crate) enum Property {
     /// It deploys the manifests and waits for Redis.
     StartsRedis,
-    /// It reads or deploys the manifests without a change. Its failure blocks every guarantee.
+    /// It reads or deploys the manifests without changing them, as `Given Redis runs` does. If it
+    /// fails, no guarantee can be tested.
     TakesManifestsAsWritten,
     /// It deploys one Redis with what it needs, and not the whole system.
     DeploysOneRedis,
-    /// It starts the applications of that Redis.
+    /// It starts the applications that use the one Redis which a [`Self::DeploysOneRedis`] step has
+    /// deployed.
     StartsApplications,
-    /// It uses an application, so all of them start with Redis.
+    /// It uses an application, so all applications must be started together with Redis.
     NeedsApplications,
     /// It needs no running environment.
     OnlyReads,
     /// It checks nothing, and turns the failures of later steps into warnings.
     BeginsRecommendations,
-    /// The argument with this number, from 1, names a thing of this kind, such as `workload`. The
-    /// dry run looks it up.
+    /// One of its arguments names something that the dry run looks up. For example,
+    /// `Names(1, "workload")` says that the first argument is the name of a workload.
     Names(usize, &'static str),
 
     /// It breaks something on purpose.
@@ -38,9 +40,10 @@ pub(crate) enum Property {
     Heals,
     /// It applies manifests, perhaps over a running deployment, and does not wait for them.
     AppliesManifests,
-    /// It injects the event that its first argument names.
+    /// It injects the event that its first argument names. An event is a built-in disruption of one
+    /// or more faults, such as `power-cut`.
     InjectsEvent,
-    /// It injects only the last fault of that event.
+    /// It injects only the last fault of an event that has several.
     InjectsEndOfEvent,
     /// It counts nodes or takes them away, so the cluster must keep all of them.
     NeedsNodes,
@@ -48,7 +51,8 @@ pub(crate) enum Property {
     DisturbsCluster,
     /// It may start more pods than the manifests have.
     MayAddPods,
-    /// It may start a backend of a built-in system, whose image is in no manifest.
+    /// It may start a database or object store for one of the built-in example systems. The image
+    /// for that is in no manifest.
     StartsBackend,
     /// It may apply objects that no manifest has. After it, the dry run reports no object as
     /// missing.
@@ -76,14 +80,14 @@ pub(crate) enum Property {
     /// It is a check that sends any command, which may write.
     MayWrite,
 
-    /// Its last argument may say how long it takes.
+    /// Its last argument may say how long it takes, as in `the fault lasts for 5 seconds`.
     Lasts,
     /// It only lets time pass.
     OnlyWaits,
 
     /// It checks alert rules, monitors or dashboards.
     ReadsMonitoring,
-    /// It gives a metric a value for the alerts.
+    /// It sets the value of a metric, for the steps that check alerts.
     StatesMetric,
     /// It reads back the acknowledged writes from a backup.
     ChecksBackup,
@@ -99,10 +103,14 @@ pub(crate) enum Property {
     ChecksWrites,
     /// It waits until clients can write again.
     ChecksRecovery,
-    /// It is a check that no lost write can fail.
+    /// It is a check whose result does not depend on whether writes were lost, such as
+    /// `Redis is ready within 30 seconds`.
     IgnoresData,
-    /// It fails whenever this check of a setting or a field fails. The command `mutate` uses that
-    /// to break the manifests on purpose. `{}` in the check stands for the step's first argument.
+    /// It fails whenever the given step fails, which checks a single setting or field. The command
+    /// `mutate` reads that step to learn how to break the manifests on purpose.
+    ///
+    /// `{}` stands for the first argument. For example, `its image is "redis:7"` implies
+    /// `the field '/image' of the Redis container is '{}'`.
     Implies(&'static str),
 }
 
@@ -111,6 +119,7 @@ pub(crate) enum Property {
 macro_rules! declare {
     ($function:ident: $($property:ident $(($($detail:literal),+))?),+) => {
         ::cucumber_rs::codegen::submit!({
+            // This makes a misspelt function name a compile error.
             let _must_exist = $function;
             $crate::plan::spec::Declaration {
                 function: concat!(module_path!(), "::", stringify!($function)),
@@ -189,8 +198,8 @@ impl Property {
         self.arguments(step)?.pop()
     }
 
-    /// The kind and the name of each thing that the step [`Self::Names`], in the order of its
-    /// arguments.
+    /// Returns the kind and the name of each thing that the step names, such as
+    /// `("workload", "worker")`, in the order of its arguments. See [`Self::Names`].
     pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, &str)> {
         let mut named = Vec::new();
         for &property in WORDINGS.keys() {
@@ -203,7 +212,7 @@ impl Property {
         named
     }
 
-    /// The check that the step [`Self::Implies`].
+    /// Returns the text of the simpler check that the step implies, if any. See [`Self::Implies`].
     pub(crate) fn implied_by(step: &Step) -> Option<String> {
         WORDINGS.keys().find_map(|&property| match property {
             Self::Implies(check) if property.applies_to(step) => {
@@ -216,7 +225,8 @@ impl Property {
     /// All arguments of a step that has this property.
     pub(crate) fn arguments(self, step: &Step) -> Option<Vec<&str>> {
         let groups = self.wording(step)?.pattern.captures(&step.value)?;
-        // A string has a group for each kind of quotes, of which one matches.
+        // The pattern for a string has one group for "double" and one for 'single' quotes. Only one
+        // of them matches, and `flatten` drops the other.
         Some(groups.iter().skip(1).flatten().map(|group| group.as_str()).collect())
     }
 

@@ -12,14 +12,16 @@ const MAX_QUOTED_CHARS: usize = 60;
 /// A line of a feature file.
 struct SourceLine<'t> {
     text: &'t str,
-    /// A doc string is open before this line.
+    /// Whether an earlier line has opened a doc string, a block of text between `"""` fences, that
+    /// is still open at the start of this line.
     is_in_doc_string: bool,
-    /// A doc string is open after this line.
+    /// Whether a doc string is open at the end of this line.
     leaves_doc_string_open: bool,
 }
 
 impl SourceLine<'_> {
-    /// Whether a valid feature could end after this line.
+    /// Whether the text can be cut after this line to test if it parses so far. That excludes blank
+    /// lines, comments, tags and the middle of a doc string.
     fn can_end_feature(&self) -> bool {
         let has_content = self.text.trim().starts_with(|first| first != '@' && first != '#');
         has_content && !self.leaves_doc_string_open
@@ -87,9 +89,11 @@ pub(super) fn first_mistake(text: &str) -> (usize, String) {
         (0..lines.len()).filter(|index| lines[*index].can_end_feature()).collect();
     // A binary search: the beginnings of the text parse up to the mistake, and fail from there on.
     let valid_end_count = possible_ends.partition_point(|end| can_parse_first_lines(text, end + 1));
-    let valid_line_count = valid_end_count.checked_sub(1).map_or(0, |last| possible_ends[last] + 1);
+    let last_valid_end = possible_ends[..valid_end_count].last();
+    let valid_line_count = last_valid_end.map_or(0, |end| end + 1);
 
-    // If only tags and comments follow, the last line of tags is to blame.
+    // Blame the next line that has more than tags and comments. If there is none, the file ends in
+    // tags that belong to nothing, such as a lone `@slow`, so blame the last line of tags.
     let culprit = (valid_line_count..lines.len())
         .find(|index| !is_tags_or_comment(lines[*index].text))
         .or_else(|| lines.iter().rposition(|line| line.text.trim().starts_with('@')));
@@ -98,8 +102,8 @@ pub(super) fn first_mistake(text: &str) -> (usize, String) {
     };
 
     let line = lines[index].text.trim();
-    let is_first = valid_end_count == 0;
-    (index + 1, format!("{} {}", quote_for_message(line), remedy(line, is_first)))
+    let is_at_start = last_valid_end.is_none();
+    (index + 1, format!("{} {}", quote_for_message(line), remedy(line, is_at_start)))
 }
 
 fn can_parse_first_lines(text: &str, count: usize) -> bool {
@@ -107,8 +111,9 @@ fn can_parse_first_lines(text: &str, count: usize) -> bool {
     parse(&lines.join("\n")).is_ok()
 }
 
-/// Quotes a line for a message, up to its first value. The value may be a password, and passwords
-/// cannot be redacted yet.
+/// Quotes a line for a message, but cuts it where its first value begins: `Given the password "x"`
+/// becomes `Given the password "…`. The value may be a password, and the passwords to redact are
+/// not known yet while features are read.
 pub(super) fn quote_for_message(line: &str) -> String {
     let before_value = line.split_inclusive(['"', '“', '\'', '|', '=']).next().unwrap_or_default();
     let shown: String = before_value.chars().take(MAX_QUOTED_CHARS).collect();
@@ -132,9 +137,9 @@ pub(super) fn nearest_keyword(word: &str) -> Option<&'static str> {
     (distance <= 1 && word != "the").then_some(keyword)
 }
 
-/// Explains why a line cannot be parsed, and how to correct it. `is_first` means that no valid
-/// beginning of a feature precedes the line.
-fn remedy(line: &str, is_first: bool) -> String {
+/// Explains why a line cannot be parsed, and how to correct it. `is_at_start` means that nothing
+/// before the line parses as a feature.
+fn remedy(line: &str, is_at_start: bool) -> String {
     let first_word = line.split_whitespace().next().unwrap_or_default();
     let heading = HEADINGS
         .into_iter()
@@ -145,7 +150,7 @@ fn remedy(line: &str, is_first: bool) -> String {
             "is no line of tags above a Feature, Rule or Scenario; begin each tag with @, or \
              remove the line"
         }
-        _ if is_first => {
+        _ if is_at_start => {
             "cannot begin a feature; write `Feature:` and a name, below a `# language:` line only \
              if Gherkin knows that language"
         }
