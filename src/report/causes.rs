@@ -17,34 +17,40 @@ pub(super) use crate::verdicts::{CauseKey, mask_numbered_words, step_and_message
 /// The number of ids that a shortened list of guarantees names.
 const MAX_NAMED_IDS: usize = 3;
 
-/// One cause for which scenarios did not pass, with the guarantees that it concerns.
+/// A group of scenarios that did not pass for the same cause, with the guarantees that they test.
+///
+/// `'v` is the lifetime of the run's verdict, and `'g` that of the list of guarantees made from it.
 #[derive(Debug)]
 pub(super) struct Reason<'g, 'v> {
     /// The outcome of its scenarios.
     pub(super) standing: Standing,
-    /// The guarantees that this cause concerns, in the order of the run, each once.
+    /// The guarantees under which the cause is reported, in the order of the run, each once. These
+    /// are the ones that it violates. If it only blocks guarantees, these are the blocked ones.
     pub(super) guarantees: Vec<&'g Guarantee<'v>>,
-    /// The guarantees that this cause only kept from being tested. If the cause violates no
-    /// guarantee, the field `guarantees` has these too.
+    /// The guarantees that this cause only kept from being tested.
     pub(super) blocked: Vec<&'g Guarantee<'v>>,
-    /// The first scenario, which represents the others.
+    /// The scenario that represents the group: the first that is not blocked, or else the first.
     pub(super) scenario: &'v ScenarioResult,
 }
 
 /// Returns the guarantees sorted by id, keeping those of a system and of a feature together.
 pub(super) fn sorted_guarantees(verdict: &Verdict) -> Vec<Guarantee<'_>> {
     let mut guarantees = verdict.guarantees();
-    let systems: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.system).collect();
+    let systems_in_run_order: Vec<&str> =
+        guarantees.iter().map(|guarantee| guarantee.system).collect();
 
-    // The sorts are stable, so the last one decides first: by system, then feature, then id.
+    // Each sort is stable, so the result is ordered by system, then by feature, then by id. Systems
+    // keep the order of the run, and features are ordered by their lowest id.
     guarantees.sort_by_cached_key(|guarantee| id_order(&guarantee.id));
-    let features: Vec<(&str, &str)> =
+    let features_in_id_order: Vec<(&str, &str)> =
         guarantees.iter().map(|guarantee| (guarantee.system, guarantee.feature)).collect();
     guarantees.sort_by_cached_key(|guarantee| {
-        features.iter().position(|feature| *feature == (guarantee.system, guarantee.feature))
+        features_in_id_order
+            .iter()
+            .position(|feature| *feature == (guarantee.system, guarantee.feature))
     });
     guarantees.sort_by_cached_key(|guarantee| {
-        systems.iter().position(|system| *system == guarantee.system)
+        systems_in_run_order.iter().position(|system| *system == guarantee.system)
     });
     guarantees
 }
@@ -60,6 +66,7 @@ pub(super) fn reasons<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Vec<Reason<'g,
             if let Some(known_reason) =
                 reasons.iter_mut().find(|reason| reason.is_cause_of(scenario))
             {
+                // Guarantees are visited one by one, so this one can only be the last in the list.
                 let is_listed = known_reason
                     .guarantees
                     .last()
@@ -95,8 +102,8 @@ impl Reason<'_, '_> {
         ids(&self.guarantees)
     }
 
-    /// Moves the guarantees that are only blocked to `blocked`. If a guarantee is violated, its
-    /// scenario becomes the one that represents the cause.
+    /// Fills `blocked` with the guarantees that the cause only blocks. If the cause also violates
+    /// any, only those stay in `guarantees`, and the first violating scenario represents the cause.
     fn separate_blocked(&mut self) {
         let mut violated = Vec::new();
         let mut first_violation = None;
@@ -126,8 +133,8 @@ impl Reason<'_, '_> {
         }
     }
 
-    /// If the scenario was skipped with suggested lines for the config file, returns the first line
-    /// of its message and those lines.
+    /// Returns the message and the suggested config of a skipped scenario, if it has both. Such a
+    /// scenario's reason is one line of message, followed by lines to add to the config file.
     pub(super) fn snippet(&self) -> Option<(&str, &str)> {
         if self.standing != Standing::Undecided {
             return None;
@@ -136,7 +143,7 @@ impl Reason<'_, '_> {
         Some((first, rest.trim_start_matches('\n')))
     }
 
-    /// Returns the cause alone, without the details that have rows of their own.
+    /// Returns the text of the cause, without the ids of its guarantees or any other details.
     pub(super) fn text(&self) -> String {
         strip_control_chars(reason_of(self.scenario))
     }
@@ -145,7 +152,7 @@ impl Reason<'_, '_> {
 /// Lists the ids of the guarantees, such as `HA-2, HA-3, HA-4 and 19 more`.
 pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
     let ids = sorted_ids(guarantees);
-    // One more id is no longer than "and 1 more".
+    // A single extra id is named too, because it is no longer than the words "and 1 more".
     if ids.len() <= MAX_NAMED_IDS + 1 {
         ids.join(", ")
     } else {

@@ -101,7 +101,8 @@ impl Narrator {
         }
     }
 
-    /// Returns the explanations of those words in `text` that have not been explained yet.
+    /// Returns the explanations of the [`GLOSSARY`] words in `text`, and marks those words as
+    /// explained. Each word is explained only once in a demo.
     fn explain(&mut self, indent: &str, text: &str) -> Vec<String> {
         let text = text.to_lowercase();
         let mut lines = Vec::new();
@@ -114,7 +115,7 @@ impl Narrator {
         lines
     }
 
-    /// Ends the current step, and returns its lines.
+    /// Ends the current step, and returns its lines. `standing` is `Holds` if the step has passed.
     fn finish_step(&mut self, standing: Standing, now: Instant) -> Vec<String> {
         let Some((text, started_at)) = self.step.take() else { return Vec::new() };
         // A fault was already shown when its step began.
@@ -141,8 +142,8 @@ impl Narrator {
         lines
     }
 
-    /// Returns when the scenario's last step ended, or `None` if that is not the current step. The
-    /// scenario itself finishes later, after its cleanup.
+    /// Returns when the scenario's last step ended, so that the time shown for it excludes the
+    /// cleanup that follows. Returns `None` if the step on the screen is not that last step.
     fn end_of_last_step(&self, result: &ScenarioResult) -> Option<Instant> {
         let (text, started_at) = self.step.as_ref()?;
         let last = result.steps.last().filter(|last| last.text.ends_with(text.as_str()))?;
@@ -198,6 +199,7 @@ impl Narrator {
                 &strip_control_chars(&finding.to_string()),
             ));
         }
+        // A departure is a point in which the example manifests differ from their document.
         for departure in departures(result) {
             let text = format!("In our example, {}", strip_control_chars(departure));
             lines.extend(self.style.paragraph("  ", Some(Paint::Quiet), &text));
@@ -205,7 +207,8 @@ impl Narrator {
         lines
     }
 
-    /// Lists the events with their times, then their effects, then the contents before and after.
+    /// Lists the events with their times, and then their effects. Last come the items, such as
+    /// tenants, that each application held before and after the fault.
     fn describe_history(&self, history: &History) -> Vec<String> {
         let heading = "What happened, timed from the first fault (a step is timed from its start):";
         let mut lines = self.style.paragraph("  ", None, heading);
@@ -243,6 +246,7 @@ pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> (Option<Pain
     let standing = result.outcome.standing();
     let reason = strip_control_chars(reason_of(result));
     let text = match (&result.survival, &result.outcome) {
+        // A built-in disruption has no guarantee. Its line says what became of Redis and its data.
         (Some(survival), _) => {
             return (None, format!("{}.", progress_line(survival, standing, style)));
         }
@@ -275,6 +279,7 @@ impl Screen for Narrator {
                 self.finish_step(Standing::Holds, now)
             }
             Event::StepStarted { text, .. } => {
+                // The scenario has gone on, so the previous step has passed.
                 let mut lines = self.finish_step(Standing::Holds, now);
                 lines.extend(self.start_step(&text, now));
                 lines
@@ -296,11 +301,14 @@ impl Screen for Narrator {
                 lines.extend(self.describe_result(&result));
                 lines
             }
-            Event::ImageComes { image, progress } => match self.pulls.record(&image, progress, now)
-            {
-                Some(line) if !self.style.live => vec![format!("  {line}")],
-                _ => Vec::new(),
-            },
+            Event::ImageComes { image, progress } => {
+                let start_notice = self.pulls.record(&image, progress, now);
+                // A live terminal shows the pull in its frame, and needs no lasting line.
+                match start_notice {
+                    Some(line) if !self.style.live => vec![format!("  {line}")],
+                    _ => Vec::new(),
+                }
+            }
             Event::Remark(remark) => {
                 let mut lines = vec![String::new()];
                 lines.extend(self.style.paragraph("", None, &strip_control_chars(&remark)));
@@ -366,10 +374,12 @@ impl Clients {
     /// Adds an empty bar for each interval that has begun, and drops the oldest bars.
     fn advance_to(&mut self, now: Instant) {
         let mut bar_start = *self.last_bar_start.get_or_insert(now);
-        while self.bars.is_empty() || now.saturating_duration_since(bar_start) >= BAR_DURATION {
-            if !self.bars.is_empty() {
-                bar_start += BAR_DURATION;
-            }
+        if self.bars.is_empty() {
+            self.bars.push_back(0);
+        }
+
+        while now.saturating_duration_since(bar_start) >= BAR_DURATION {
+            bar_start += BAR_DURATION;
             self.bars.push_back(0);
             if self.bars.len() > BAR_COUNT {
                 self.bars.pop_front();
@@ -384,13 +394,13 @@ impl Clients {
         const HEIGHTS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
         const TOP_LEVEL: u64 = 7;
 
-        let began = self.last_bar_start?;
+        let bar_start = self.last_bar_start?;
         // Advance a copy, so that the chart moves on while no writes are reported.
         let mut current =
-            Self { bars: self.bars.clone(), last_bar_start: Some(began), ..Self::default() };
+            Self { bars: self.bars.clone(), last_bar_start: Some(bar_start), ..Self::default() };
         current.advance_to(now);
         let mut bars = current.bars;
-        // The last bar is still growing.
+        // The interval of the last bar is not over yet, so the bar would look too low.
         bars.pop_back();
 
         let highest = bars.iter().copied().max().unwrap_or(0).max(1);

@@ -1,9 +1,8 @@
 //! Renders a numbered finding for a terminal: its title, text, source excerpt, evidence and fix.
 //!
-//! A finding is a problem that a check or a test found in the manifests. Findings with the same
-//! fault, such as in several overlays, form a [`FindingGroup`] and share one number. A "system" is
-//! a set of manifests under the name that the user gave. A hint is a minor finding, which is only
-//! counted by default.
+//! A finding is a problem that a check or a test found in the manifests. [`Reported`] is a finding
+//! together with its "system", the name that the user gave to those manifests. Findings with the
+//! same fault, such as in several overlays, form a [`FindingGroup`] and share one number.
 
 use super::{
     shared::{self, FindingGroup, FindingNumbers},
@@ -49,7 +48,8 @@ pub(super) fn source(reported: &Reported, width: Option<usize>) -> Option<String
         return Some(strip_control_chars(&format!("  --> {place}")));
     };
 
-    // Redaction moves columns, so the whole line is marked.
+    // The whole line is underlined. Replacing a password in it shifts the text, so the finding's
+    // column may no longer be right.
     let line = strip_control_chars(line);
     let line = line.trim_end();
     let indentation = line.len() - line.trim_start().len();
@@ -74,7 +74,8 @@ pub(super) fn all(findings: &[Reported], style: &Style) -> String {
         .collect()
 }
 
-/// Returns the line that counts the hints and names their rules, or `None` if there are none.
+/// Returns the line that counts the hints and names their rules, or `None` if there are none. A
+/// hint is a minor finding, which by default is counted instead of shown.
 pub(super) fn hints(hints: &[Reported]) -> Option<String> {
     const MOST_IDS: usize = 3;
 
@@ -129,7 +130,8 @@ pub(super) fn text(
     )
 }
 
-/// Returns the finding's text, prefixed with its subject unless it already begins with that.
+/// Returns the finding's text, prefixed with its subject, such as `Deployment shop/redis`, unless
+/// it already begins with that. With `show_system`, the subject also names the system.
 fn with_subject(reported: &Reported, show_system: bool) -> String {
     let text = &reported.finding.text;
     let adds_system = show_system && !reported.finding.subject.ends_with(&reported.system);
@@ -155,6 +157,7 @@ pub(super) fn body(
 ) -> String {
     let reported = group.first;
     let width = style.width.unwrap_or(usize::MAX);
+    // For a Compose file, `display_text` names services in place of pods.
     let description = reported.display_text(&with_subject(reported, show_system));
     let mut lines = vec![format!("    {}", wrapped(&description, INDENT, width))];
 
@@ -180,7 +183,8 @@ pub(super) fn body(
     format!("{}\n", lines.join("\n"))
 }
 
-/// Cuts evidence down to `max_lines`. The last line is kept, because it is the symptom.
+/// Cuts the evidence of a finding, the lines that say what was observed, down to `max_lines`. The
+/// last line is kept, because it names the failure that the earlier lines lead up to.
 fn shorten_evidence(evidence: &mut Vec<String>, max_lines: usize) {
     if evidence.len() > max_lines {
         let last = evidence.pop().unwrap_or_default();
@@ -191,8 +195,9 @@ fn shorten_evidence(evidence: &mut Vec<String>, max_lines: usize) {
 
 /// Renders one labelled detail of a finding, such as its `fix`.
 fn named_row(reported: &Reported, name: &str, text: &str, style: &Style) -> String {
-    // The row `values` holds YAML, which must not be wrapped.
-    let width = if name == "values" { usize::MAX } else { style.width.unwrap_or(usize::MAX) };
+    // Wrapping would break YAML that the user is meant to copy.
+    let is_yaml = name == "values";
+    let width = if is_yaml { usize::MAX } else { style.width.unwrap_or(usize::MAX) };
     format!(
         "    {}  {}",
         style.paint(Paint::Quiet, format!("{name:8}")),

@@ -36,8 +36,8 @@ pub(super) struct CiAnnotation {
     place: Place,
     /// Whether it makes the run fail.
     is_error: bool,
-    /// The text that, together with the rule and the file, identifies the annotation from run to
-    /// run.
+    /// The text that, together with the rule and the file, is hashed into the fingerprint. CI
+    /// systems recognize an annotation from run to run by its fingerprint.
     identity: String,
 }
 
@@ -62,38 +62,43 @@ fn new_annotation(
     }
 }
 
-/// Returns the annotations for findings about Redis. `fails` says whether the finding at an index
-/// makes the run fail.
+/// Returns the annotations for findings about Redis. Both callbacks get the index of a finding:
+/// `headline_of` returns its headline, and `fails` says whether it makes the run fail.
+///
+/// Each finding gets one annotation, except that a warning that fails the run gets two.
 fn annotate_findings(
     findings: &[Reported],
-    headline: impl Fn(usize, &Reported) -> String,
+    headline_of: impl Fn(usize, &Reported) -> String,
     fails: impl Fn(usize) -> bool,
 ) -> Vec<CiAnnotation> {
     let mut annotations = Vec::new();
     for (index, reported) in findings.iter().enumerate() {
         let Reported { finding, system, .. } = reported;
-        let title = headline(index, reported);
+        let headline = headline_of(index, reported);
         let text = annotation_text(reported);
         let place = finding.place.as_ref();
 
         // Consumers drop annotations that share a fingerprint, so several in one file are numbered.
-        let above = count_similar_above(reported, findings);
-        let identity = format!("{}\n{above}", finding.subject);
+        let similar_above = count_similar_above(reported, findings);
+        let identity = format!("{}\n{similar_above}", finding.subject);
 
-        // A warning fails a run only by `--require` or in a gate. That failure gets an annotation
-        // of its own, under the general rule for losses.
+        // A warning can fail the run, for example if it explains lost writes under
+        // `--require pod-deleted`, or if `gate` finds that a result got worse. It then stays a
+        // warning under its own rule, and an error is put beside it. That error has the rule
+        // `survival`, which stands for any loss or failure.
         let fails_run = fails(index);
         let is_failing_warning =
             fails_run && finding.severity == Severity::Warning && finding.id != SURVIVAL_RULE_ID;
         if is_failing_warning {
             let first_line = text.lines().next().unwrap_or_default();
-            let mut failure = new_annotation(SURVIVAL_RULE_ID, &title, first_line, place, system);
+            let mut failure =
+                new_annotation(SURVIVAL_RULE_ID, &headline, first_line, place, system);
             failure.is_error = true;
             failure.identity = format!("{} {identity}", finding.id);
             annotations.push(failure);
         }
 
-        let mut annotation = new_annotation(&finding.id, &title, &text, place, system);
+        let mut annotation = new_annotation(&finding.id, &headline, &text, place, system);
         annotation.is_error = fails_run && !is_failing_warning;
         annotation.identity = identity;
         annotations.push(annotation);
@@ -134,8 +139,8 @@ fn location(reported: &Reported) -> Place {
     reported.finding.place.clone().unwrap_or_else(|| Place::of_file(&reported.system))
 }
 
-/// Returns the annotations of a run: each cause of a loss, each reason why guarantees do not hold,
-/// and the exemptions.
+/// Returns the annotations of a run: its findings, each reason why guarantees do not hold, and the
+/// guarantees that the user exempted from testing.
 pub(super) fn annotate_run(run: &RunReport) -> Vec<CiAnnotation> {
     let results = ProblemInputs::new(&run.verdict);
     let problems = results.problems();
@@ -147,16 +152,15 @@ pub(super) fn annotate_run(run: &RunReport) -> Vec<CiAnnotation> {
         findings[index].finding.severity == Severity::Error || required_loss_causes.contains(&index)
     });
 
-    // If the run tested only guarantees, an error that belongs to one is annotated with that
-    // guarantee below.
-    let has_survival_results = run.verdict.event_and_worker_results().next().is_some();
-    if !has_survival_results {
+    // An event is a built-in disruption, such as a deleted pod. In a run without events, most
+    // errors explain a failed guarantee, and the next loop annotates them under that guarantee. To
+    // avoid duplicates, only the errors of no guarantee, such as build errors, are kept here.
+    let ran_events = run.verdict.event_and_worker_results().next().is_some();
+    if !ran_events {
         annotations.retain(|annotation| !annotation.is_error);
-        annotations.extend(annotate_findings(
-            &run.verdict.errors_without_guarantee(),
-            headline,
-            |_| true,
-        ));
+        let other_errors = run.verdict.errors_without_guarantee();
+        let always_fails = |_: usize| true;
+        annotations.extend(annotate_findings(&other_errors, headline, always_fails));
     }
 
     for reason in reasons(&results.guarantees) {
@@ -175,7 +179,8 @@ pub(super) fn annotate_run(run: &RunReport) -> Vec<CiAnnotation> {
         ));
     }
 
-    // A scenario that passed only without a crashing container still fails the run.
+    // If a container such as a sidecar keeps crashing, the run takes it out and goes on. The
+    // scenario may then pass, but the crash still fails the run.
     if let Some((scenario, cause)) = run.verdict.bypassed_crash() {
         let annotation = new_annotation(
             &scenario.guarantee,
@@ -217,15 +222,17 @@ fn causes_of_required_losses(run: &RunReport, findings: &[Reported]) -> Vec<usiz
     indices
 }
 
-/// Returns the annotation for scenarios that were violated or gave no verdict for one reason.
+/// Returns one annotation for all scenarios that failed or gave no verdict for the same `reason`.
+/// Its text also names the guarantees that this reason blocked, which means that it kept them from
+/// being tested.
 fn annotate_failure(reason: &Reason<'_, '_>, problems: &[ReportedProblem<'_, '_>]) -> CiAnnotation {
-    let blocks = if reason.blocked.is_empty() {
+    let blocked_note = if reason.blocked.is_empty() {
         String::new()
     } else {
         format!("; it blocks {}", ids(&reason.blocked))
     };
     let scenario = reason.scenario;
-    let text = format!("{}{blocks}", reason.headline());
+    let text = format!("{}{blocked_note}", reason.headline());
     let mut annotation = new_annotation(
         &reason.guarantees[0].id,
         &scenario_headline(problems, scenario),
@@ -245,11 +252,16 @@ fn annotate_failure(reason: &Reason<'_, '_>, problems: &[ReportedProblem<'_, '_>
 
 /// Returns the annotations for findings that were predicted without a run.
 pub(super) fn annotate_prediction(predicted: &Predicted) -> Vec<CiAnnotation> {
-    let numbers = shared::numbers(&predicted.findings);
+    let problem_numbers = shared::numbers(&predicted.findings);
+
+    // With `check --strict`, a failing warning must itself become an error, and not get a second
+    // annotation. So no finding is passed as failing, which gives exactly one annotation for each
+    // finding, and the errors are marked afterwards.
+    let never_fails = |_: usize| false;
     let mut annotations = annotate_findings(
         &predicted.findings,
-        |index, reported| shared::headline(reported, numbers.get(&index)),
-        |_| false,
+        |index, reported| shared::headline(reported, problem_numbers.get(&index)),
+        never_fails,
     );
     for (annotation, reported) in annotations.iter_mut().zip(&predicted.findings) {
         annotation.is_error = predicted.fails(reported);
@@ -259,15 +271,20 @@ pub(super) fn annotate_prediction(predicted: &Predicted) -> Vec<CiAnnotation> {
 
 /// Makes the paths relative to the root of the Git repository that holds the working directory.
 fn relative_to_repository(annotations: Vec<CiAnnotation>) -> Vec<CiAnnotation> {
-    let current = std::env::current_dir().unwrap_or_default();
-    let root = current.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&current);
-    prefix_paths(current.strip_prefix(root).unwrap_or(Path::new("")), annotations)
+    let working_directory = std::env::current_dir().unwrap_or_default();
+    let root = working_directory
+        .ancestors()
+        .find(|folder| folder.join(".git").exists())
+        .unwrap_or(&working_directory);
+    prefix_paths(working_directory.strip_prefix(root).unwrap_or(Path::new("")), annotations)
 }
 
 /// Puts `folder` before each path, because CI systems resolve paths from the repository's root.
 fn prefix_paths(folder: &Path, mut annotations: Vec<CiAnnotation>) -> Vec<CiAnnotation> {
     for annotation in &mut annotations {
-        let mut path = normalize_path(&folder.join(nearby(&annotation.place.file)));
+        let relative_file = nearby(&annotation.place.file);
+        let mut path = normalize_path(&folder.join(relative_file));
+        // Normalizing turns `.`, the root of the repository, into an empty path.
         if path.iter().next().is_none() {
             path = PathBuf::from(".");
         }
@@ -276,15 +293,20 @@ fn prefix_paths(folder: &Path, mut annotations: Vec<CiAnnotation>) -> Vec<CiAnno
     annotations
 }
 
-/// Returns the annotations for results that a change makes worse or that are bad without it,
-/// errors first. Events that change alike for one reason share an annotation.
+/// Returns the annotations of `gate`, errors first. `gate` compares the manifests before a change
+/// (the base) with those after it.
+///
+/// Each `Change` value is the result of one event or guarantee in both versions, and its `turn`
+/// says how the two compare. A bad result is annotated through the findings that explain it. Bad
+/// results without findings get annotations of their own, and neighbours with the same reason share
+/// one.
 pub(super) fn annotate_comparison(compared: &Compared) -> Vec<CiAnnotation> {
-    let bad_outcomes = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad];
-    let (unexplained, explained): (Vec<&Change>, Vec<&Change>) =
-        compared.changes.turned(&bad_outcomes).partition(|change| change.findings.is_empty());
+    let bad_turns = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad];
+    let (without_findings, with_findings): (Vec<&Change>, Vec<&Change>) =
+        compared.changes.turned(&bad_turns).partition(|change| change.findings.is_empty());
 
     let mut failing_findings: Vec<usize> = Vec::new();
-    for change in explained {
+    for change in with_findings {
         if change.turn.fails(compared.strict) {
             failing_findings.extend(&change.findings);
         }
@@ -296,7 +318,7 @@ pub(super) fn annotate_comparison(compared: &Compared) -> Vec<CiAnnotation> {
         |index| failing_findings.contains(&index),
     );
 
-    for group in unexplained.chunk_by(|first, second| have_same_reason(first, second)) {
+    for group in without_findings.chunk_by(|first, second| have_same_reason(first, second)) {
         annotations.push(annotate_changes(compared, group));
     }
     if let Some(error) = &compared.changes.error {
@@ -334,8 +356,7 @@ fn annotate_changes(compared: &Compared, changes: &[&Change]) -> CiAnnotation {
     CiAnnotation { is_error: first.turn.fails(compared.strict), ..annotation }
 }
 
-/// Returns the headline for a `turn`, which says how a result of the change compares with that of
-/// the base.
+/// Returns the headline for a result that compares with that of the base as `turn` says.
 fn title_of_turn(turn: Turn) -> &'static str {
     match turn {
         Turn::Worse => "The change makes a result worse",
@@ -356,6 +377,7 @@ fn github_command(annotation: &CiAnnotation) -> String {
     let CiAnnotation { rule, headline, text, place, is_error, .. } = annotation;
     let kind = if *is_error { "error" } else { "warning" };
     let file = escape_github_property(&nearby(&place.file));
+    // The location of a whole file has line 0, but CI systems count from 1.
     let line = place.line.max(1);
     let title = escape_github_property(&format!("{headline} ({rule})"));
     format!("::{kind} file={file},line={line},title={title}::{}\n", escape_github_data(text))

@@ -13,9 +13,9 @@ use std::{fmt::Write as _, path::PathBuf};
 #[derive(Debug)]
 pub(crate) struct FixReport {
     pub(crate) fixes: Vec<VerifiedFix>,
-    /// The findings that still fail the run.
+    /// The findings that still fail the run after all fixes.
     pub(crate) unfixed: Vec<Reported>,
-    /// The reason why each remaining finding has no fix.
+    /// For each finding for which no fix was kept, the reason and the change that was tried.
     pub(crate) not_fixed: Vec<NotFixed>,
     /// All applied fixes as a unified diff, without secrets.
     pub(crate) diff: String,
@@ -33,14 +33,15 @@ pub(crate) struct VerifiedFix {
     /// Why rolling out this fix endangers existing data, and how to migrate. Empty if the fix is
     /// safe.
     pub(crate) migration: Vec<String>,
-    /// Steps to take once before its rollout.
+    /// Steps that the user must take once, before rolling out the fix.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) preparations: Vec<String>,
-    /// Whether it is part of the diff.
+    /// Whether the fix is part of the diff. One that endangers existing data is left out unless
+    /// `--unsafe` is given.
     pub(crate) applied: bool,
 }
 
-/// A finding for which no change was kept.
+/// The reason why no fix was kept for a finding. `id` and `subject` identify that finding.
 #[derive(Debug, Serialize)]
 pub(crate) struct NotFixed {
     pub(crate) id: String,
@@ -62,30 +63,36 @@ pub(super) fn text(fix_report: &FixReport, style: &Style) -> String {
     if !fix_report.diff.is_empty() {
         out.extend(fix_report.diff.lines().map(|line| format!("\n{}", escape_ci_commands(line))));
         out.push('\n');
-        let [(before, _), (after, _)] = &fix_report.results;
-        write_comparison(&mut out, before, after, style);
+        let [(verdict_before, _), (verdict_after, _)] = &fix_report.results;
+        write_comparison(&mut out, verdict_before, verdict_after, style);
     }
 
     if !fix_report.unfixed.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Not fixed"));
         out.push_str(&diagnostic::all(&fix_report.unfixed, style));
     }
-    for dropped in &fix_report.not_fixed {
-        write_not_fixed(&mut out, dropped, &fix_report.unfixed);
+    for explanation in &fix_report.not_fixed {
+        write_not_fixed(&mut out, explanation, &fix_report.unfixed);
     }
 
     let files = describe_written_files(fix_report);
-    let [before, after] = fix_report
-        .results
-        .each_ref()
-        .map(|(_, ending)| escape_ci_commands(&ending.summary_line(|words| words)));
+    let [(_, ending_before), (_, ending_after)] = &fix_report.results;
+    let before = uncoloured_summary(ending_before);
+    let after = uncoloured_summary(ending_after);
     format!("{out}\n{files}\nbefore: {before}\nafter:  {after}\n").trim_start().to_owned()
+}
+
+/// Returns the line with the exit code of a run and its reason.
+fn uncoloured_summary(ending: &Ending) -> String {
+    let no_colour = |label: String| label;
+    escape_ci_commands(&ending.summary_line(no_colour))
 }
 
 /// Writes the status of a fix, its finding, and the steps that its rollout needs.
 fn write_fix(out: &mut String, fix: &VerifiedFix, style: &Style) {
     let VerifiedFix { finding: reported, migration, preparations, applied } = fix;
     let finding = &reported.finding;
+    // A finding was either observed in a run, or only predicted from the manifests.
     let success_label = if finding.basis == Basis::Observed {
         "fixed"
     } else {
@@ -115,24 +122,27 @@ fn write_fix(out: &mut String, fix: &VerifiedFix, style: &Style) {
     );
 }
 
-/// Writes a table for each Redis with the result of each event before and after the fixes.
+/// Writes a table for each Redis with the result of each event before and after the fixes. An event
+/// is a built-in disruption, such as a deleted pod.
 fn write_comparison(out: &mut String, before: &Verdict, after: &Verdict, style: &Style) {
-    let old_survivals = before.survivals();
-    let old_findings = before.findings();
-    let new_survivals = after.survivals();
-    let new_findings = after.findings();
+    let results_before = before.survivals();
+    let findings_before = before.findings();
+    let results_after = after.survivals();
+    let findings_after = after.findings();
 
-    for redis in &new_survivals {
-        // If there was only one Redis before, it is the counterpart even under another name.
+    for redis in &results_after {
+        // Find the rows that this Redis had before the fixes. Its name includes the kind of its
+        // workload, as in `Deployment shop/redis`, and may differ after a fix. So if there was only
+        // one Redis before, that one is taken whatever its name.
         let mut old_rows = Vec::new();
-        for old in &old_survivals {
+        for old in &results_before {
             let is_same_redis = old.system == redis.system && old.redis == redis.redis;
-            if is_same_redis || old_survivals.len() == 1 {
-                old_rows.extend(survival::rows(old, &old_findings));
+            if is_same_redis || results_before.len() == 1 {
+                old_rows.extend(survival::rows(old, &findings_before));
             }
         }
 
-        let has_one_system = new_survivals.iter().all(|other| other.system == redis.system);
+        let has_one_system = results_after.iter().all(|other| other.system == redis.system);
         let system = if has_one_system {
             String::new()
         } else {
@@ -141,8 +151,9 @@ fn write_comparison(out: &mut String, before: &Verdict, after: &Verdict, style: 
         let name = style.paint(Paint::Strong, escape_ci_commands(&survival::name(redis)));
         let _ = writeln!(out, "\n{name}{system}: before → after");
 
-        for row in survival::rows(redis, &new_findings) {
-            // A single row may stand for all events.
+        for row in survival::rows(redis, &findings_after) {
+            // If Redis never started, for example, the old table has the single row `every event`.
+            // Each new row is then compared with that one.
             let old_row = old_rows.iter().find(|old| old.event == row.event || old_rows.len() == 1);
             let old_result = old_row.map_or("not tested", |old| &old.words);
             let new_result = style.paint(row.paint, &row.words);
@@ -152,9 +163,9 @@ fn write_comparison(out: &mut String, before: &Verdict, after: &Verdict, style: 
 }
 
 /// Writes why a finding has no fix, and the dropped change or else the user's next step.
-fn write_not_fixed(out: &mut String, not_fixed: &NotFixed, unfixed: &[Reported]) {
+fn write_not_fixed(out: &mut String, not_fixed: &NotFixed, remaining_findings: &[Reported]) {
     let NotFixed { id, subject, reason, diff } = not_fixed;
-    let has_advice = unfixed
+    let has_advice = remaining_findings
         .iter()
         .map(|reported| &reported.finding)
         .any(|finding| finding.id == *id && finding.subject == *subject && finding.fix.is_some());
@@ -166,9 +177,11 @@ fn write_not_fixed(out: &mut String, not_fixed: &NotFixed, unfixed: &[Reported])
         " Correct it by hand."
     };
 
-    let compose_service =
-        unfixed.iter().find(|reported| reported.finding.subject == *subject && reported.of_compose);
-    let subject = match compose_service {
+    // For a Compose file, the message uses the names and terms of Compose, not of Kubernetes.
+    let compose_finding = remaining_findings
+        .iter()
+        .find(|reported| reported.finding.subject == *subject && reported.of_compose);
+    let subject = match compose_finding {
         Some(reported) => reported.subject(),
         None => subject.clone(),
     };
@@ -177,21 +190,21 @@ fn write_not_fixed(out: &mut String, not_fixed: &NotFixed, unfixed: &[Reported])
     let _ = writeln!(
         out,
         "\n{}.{next_step}",
-        escape_ci_commands(&survival::translate_if_compose(compose_service.is_some(), &message))
+        escape_ci_commands(&survival::translate_if_compose(compose_finding.is_some(), &message))
     );
     out.extend(diff.lines().map(|line| format!("    {}\n", escape_ci_commands(line))));
 }
 
 /// Returns the sentence that says whether files were changed.
 fn describe_written_files(fix_report: &FixReport) -> String {
-    let [_before, (_verdict, after)] = &fix_report.results;
-    if after.exit == Exit::Interrupted {
+    let [_before, (_verdict, ending_after)] = &fix_report.results;
+    if ending_after.exit == Exit::Interrupted {
         return "No file was changed.".into();
     }
 
     if fix_report.diff.is_empty() {
         let has_no_findings = fix_report.unfixed.is_empty() && fix_report.fixes.is_empty();
-        if has_no_findings && after.exit != Exit::Violated {
+        if has_no_findings && ending_after.exit != Exit::Violated {
             return "No finding calls for a change.".into();
         }
         return "No file was changed.".into();

@@ -36,6 +36,8 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
         report.add_test_suite(feature_suite(&scenarios, run, &problems));
     }
 
+    // Findings that belong to no scenario get a suite each. Hints are minor findings that reports
+    // only count.
     let build_errors = run.verdict.build_errors();
     let other_findings =
         run.verdict.other_findings.iter().filter(|reported| !reported.finding.is_hint);
@@ -45,6 +47,7 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
         report.add_test_suite(suite);
     }
 
+    // A guarantee that the user exempted from testing appears as a skipped case.
     for exemption in &run.verdict.exemptions {
         let mut status = Status::skipped();
         status.set_type("exempt").set_message(exemption.to_string());
@@ -98,6 +101,8 @@ fn feature_suite(
 /// Returns the test case for a finding that belongs to no scenario.
 fn finding_case(reported: &Reported, problems: &[ReportedProblem<'_, '_>]) -> TestCase {
     let Reported { system, finding, .. } = reported;
+    // If the manifests cannot be rendered, the run may repair a copy of them and go on. The test
+    // case for that error is named after the file, as in `kustomization.yaml builds`.
     let is_build_error = finding.repaired_in_copy && finding.id == rule_ids::MANIFESTS_DO_NOT_START;
     let name = if is_build_error {
         format!("{} builds", finding.subject)
@@ -118,31 +123,34 @@ fn finding_case(reported: &Reported, problems: &[ReportedProblem<'_, '_>]) -> Te
     }
 }
 
-/// Renders the report of `gate`: a case for each event of a Redis and for each guarantee.
+/// Renders the report of `gate`, which compares the manifests before a change (`base`) with those
+/// after it (`head`). There is a case for each event of a Redis and for each guarantee.
 pub(super) fn change(comparison: &Compared, _: &Style) -> String {
-    let changes = &comparison.changes;
+    let all_results = &comparison.changes;
     let mut suite =
         TestSuite::new(format!("{} compared with {}", comparison.head, comparison.base));
     let headlines = super::change::headlines(comparison);
-    for change in &changes.changes {
-        suite.add_test_case(change_case(change, comparison, &headlines));
+    for compared_result in &all_results.changes {
+        suite.add_test_case(change_case(compared_result, comparison, &headlines));
     }
 
-    for reason in &changes.undecided {
+    for reason in &all_results.undecided {
         suite.add_test_case(gate_case("not tested", Status::skipped(), reason));
     }
-    for omitted in &changes.not_run {
+    for omitted in &all_results.not_run {
         suite.add_test_case(gate_case("not run", Status::skipped(), &omitted.system));
     }
-    if let Some(error) = &changes.error {
+    if let Some(error) = &all_results.error {
         suite.add_test_case(gate_case("not tested", Status::non_success(Error), &error.reason));
     }
     xml(Report::new("redis-conformance gate").add_test_suite(suite))
 }
 
-/// Returns the test case for one compared result. `headlines` has an entry for each finding.
+/// Returns the test case for the result of one event or guarantee in both versions. `change.turn`
+/// says how the two compare, for example worse or the same. `headlines` has an entry for each
+/// finding of the comparison.
 fn change_case(change: &Change, comparison: &Compared, headlines: &[String]) -> TestCase {
-    let changes = &comparison.changes;
+    let all_results = &comparison.changes;
     let fails = change.turn.fails(comparison.strict);
     let is_undecided = change.turn.is_open();
     let mut status = if fails {
@@ -152,7 +160,7 @@ fn change_case(change: &Change, comparison: &Compared, headlines: &[String]) -> 
     } else {
         Status::success()
     };
-    status.set_message(describe_change(changes, change)).set_description(change.why.join("\n"));
+    status.set_message(describe_change(all_results, change)).set_description(change.why.join("\n"));
     if fails {
         status.set_type("worse");
     }
@@ -160,7 +168,7 @@ fn change_case(change: &Change, comparison: &Compared, headlines: &[String]) -> 
     let mut output = Vec::new();
     for &index in &change.findings {
         output.push(headlines[index].clone());
-        output.push(changes.findings[index].finding.to_string());
+        output.push(all_results.findings[index].finding.to_string());
     }
     case(&change.system, &format!("{}: {}", change.subject, change.what), status, &output)
 }
@@ -171,15 +179,16 @@ fn gate_case(name: &str, mut status: Status, reason: &str) -> TestCase {
     case("gate", name, status, &[])
 }
 
-/// Renders the report of `check`: a case for each finding, and one for the check as a whole.
+/// Renders the report of `check`: a case for each finding, and one that always passes and has the
+/// summary of the check as its name.
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     const NAME: &str = "redis-conformance check";
     let mut suite = TestSuite::new(NAME);
     suite.add_test_case(case("check", &predicted.exit().reason, Status::success(), &[]));
 
-    let numbers = shared::numbers(&predicted.findings);
+    let problem_numbers = shared::numbers(&predicted.findings);
     for (index, reported) in predicted.findings.iter().enumerate() {
-        let headline = shared::headline(reported, numbers.get(&index));
+        let headline = shared::headline(reported, problem_numbers.get(&index));
         let name = format!("{}: {}", reported.finding.subject, reported.finding.id);
         let text = reported.finding.to_string();
         let test_case = if predicted.fails(reported) {
@@ -194,7 +203,10 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     xml(Report::new(NAME).add_test_suite(suite))
 }
 
-/// Returns the result of a passed scenario that lost writes in one of the `required` events.
+/// Returns the result of the scenario's event if it fails the run only because of `--require`.
+///
+/// A scenario can pass although writes are lost, if the manifests do not promise to keep them. With
+/// `--require pod-deleted`, such a loss in that event is a failure.
 fn required_loss<'s>(scenario: &'s ScenarioResult, required: &[Event]) -> Option<&'s Survival> {
     let survival = scenario.survival.as_deref()?;
     let is_required = required.contains(&survival.event);
@@ -244,39 +256,34 @@ fn scenario_status(
                 return Status::success();
             };
             let message = format!("--require {}: {}", survival.event, describe_survival(survival));
-            with_explanation(
-                Status::non_success(Failure),
-                "lost",
-                &message,
-                details(scenario, "", &message),
-            )
+            let description = details(scenario, None, &message);
+            with_explanation(Status::non_success(Failure), "lost", &message, description)
         }
         Outcome::Failed { step, message } => {
             let headline = scenario_headline(scenario, problems);
-            let description = details(scenario, step, message);
+            let description = details(scenario, Some(step.as_str()), message);
             let status = Status::non_success(Failure);
+            // A scenario is blocked if it failed because of a fault that its guarantee is not
+            // about, such as a Redis that does not start.
             if scenario.is_blocked() {
                 with_explanation(status, "blocked", &format!("blocked: {headline}"), description)
             } else {
                 with_explanation(status, "violated", &headline, description)
             }
         }
+        // The test itself failed, so there is no verdict on the manifests.
         Outcome::Broken { step, message } => {
             let headline = scenario_headline(scenario, problems);
-            let description = details(scenario, step, message);
+            let description = details(scenario, Some(step.as_str()), message);
             with_explanation(Status::non_success(Error), "broken", &headline, description)
         }
         Outcome::Unsupported { capability, reason } => {
             let message = format!("not tested: {capability}");
-            with_explanation(
-                Status::skipped(),
-                "not-proven-here",
-                &message,
-                details(scenario, "", reason),
-            )
+            let description = details(scenario, None, reason);
+            with_explanation(Status::skipped(), "not-proven-here", &message, description)
         }
         Outcome::Skipped { reason } => {
-            with_explanation(Status::skipped(), "left-out", reason, details(scenario, "", reason))
+            with_explanation(Status::skipped(), "left-out", reason, details(scenario, None, reason))
         }
     }
 }
@@ -302,7 +309,8 @@ fn scenario_output(
     problems: &[ReportedProblem<'_, '_>],
 ) -> Vec<String> {
     let mut output = Vec::new();
-    // A scenario that tested only the applications says nothing about the data.
+    // A scenario that tested only the workers (the applications that use Redis) says nothing about
+    // the data, so it gets no line about lost writes.
     if let Some(survival) = &scenario.survival
         && !survival.details.only_workers
     {
@@ -333,10 +341,10 @@ fn case(class: &str, name: &str, status: Status, output: &[String]) -> TestCase 
     case
 }
 
-/// Describes where and why a scenario ended. `step` and `message` are left out if they are empty.
-fn details(scenario: &ScenarioResult, step: &str, message: &str) -> String {
+/// Describes where and why a scenario ended. `step` is the step that ended it, if one did.
+fn details(scenario: &ScenarioResult, step: Option<&str>, message: &str) -> String {
     let mut lines = vec![scenario.place.to_string()];
-    for line in [step, message] {
+    for line in [step.unwrap_or_default(), message] {
         if !line.is_empty() {
             lines.push(line.to_owned());
         }
@@ -347,11 +355,11 @@ fn details(scenario: &ScenarioResult, step: &str, message: &str) -> String {
     lines.join("\n")
 }
 
+/// Serializes the report, and adjusts the XML for the tools that read it.
 #[expect(
     clippy::expect_used,
     reason = "writing to memory cannot fail, and the expression is a constant"
 )]
-/// Serializes the report, and adjusts the XML for the tools that read it.
 fn xml(report: &Report) -> String {
     let xml = report.to_string().expect("XML");
 
@@ -361,7 +369,9 @@ fn xml(report: &Report) -> String {
     // XML cannot hold these two characters.
     let xml = xml.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}");
 
-    // `classname` and `type` come first in released reports, which scripts may search as text.
+    // Scripts may search the report as text, so the attributes keep the order of earlier releases,
+    // with `classname` or `type` first. For example, `<testcase name="a" classname="b"` becomes
+    // `<testcase classname="b" name="a"`.
     let misplaced_attribute =
         regex::Regex::new(r#"(<[a-z]+)( [a-z]+="[^"]*")( (?:classname|type)="[^"]*")"#)
             .expect("an expression");

@@ -1,5 +1,8 @@
 //! Renders the result of the `list` command: the deployments with a Redis that were found in the
 //! user's files. The report of `check` describes a deployment in the same way.
+//!
+//! A deployment is one set of manifests, such as a Helm chart or a Kustomize overlay. It is not the
+//! Kubernetes kind of that name.
 
 use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME_REDIS_IN};
 use crate::{
@@ -17,6 +20,8 @@ use serde::Serialize;
 use std::fmt::Write as _;
 
 /// A deployment that was found, as reports describe it.
+///
+/// The fields `outlook`, `unknown`, `uses` and `external` start empty. Only `check` fills them in.
 #[derive(Debug, Serialize)]
 pub(crate) struct ListedDeployment {
     /// The name that its findings have in their field `system`.
@@ -24,6 +29,7 @@ pub(crate) struct ListedDeployment {
     /// The location of its manifests.
     pub(super) path: String,
     pub(super) kind: String,
+    /// The name of each Redis workload, such as `StatefulSet shop/redis`.
     pub(super) redis: Vec<String>,
     /// The other overlays that render the same Redis.
     pub(super) same: Vec<String>,
@@ -52,9 +58,9 @@ impl ListedDeployment {
 
     /// Describes a deployment. `options` are appended to the deployment's `verify` command.
     fn with_options(deployment: &DiscoveredDeployment, options: &[String]) -> Self {
-        let DiscoveredDeployment {
-            name, candidate, loaded, redis, equivalent_overlays: same, ..
-        } = deployment;
+        let DiscoveredDeployment { name, candidate, loaded, redis, equivalent_overlays, .. } =
+            deployment;
+        // If the manifests could not be loaded at all, that error is the only entry.
         let untested = match loaded {
             Ok((_, releases)) => releases
                 .untested
@@ -64,6 +70,7 @@ impl ListedDeployment {
             Err(error) => vec![error.to_string()],
         };
 
+        // The candidate is the set of files from which the deployment was loaded.
         let arguments = candidate.arguments();
         let mut words = vec!["verify"];
         words.extend(arguments.iter().chain(options).map(String::as_str));
@@ -74,7 +81,7 @@ impl ListedDeployment {
             path: candidate.name(),
             kind: candidate.kind.to_string(),
             redis: redis.clone(),
-            same: same.iter().map(DeploymentCandidate::name).collect(),
+            same: equivalent_overlays.iter().map(DeploymentCandidate::name).collect(),
             untested,
             outlook: Vec::new(),
             unknown: Vec::new(),
@@ -84,7 +91,9 @@ impl ListedDeployment {
         }
     }
 
-    /// Adds the use of each Redis, and the connections that are external or partly unknown.
+    /// Records how the applications use Redis. It replaces `uses` with the purpose of each Redis.
+    /// It adds the connections with an unknown part to `unknown`, and those that leave the
+    /// manifests to `external`. `redactor` removes secrets from these texts.
     pub(crate) fn describe_applications(
         &mut self,
         index: &ObjectIndex<'_>,
@@ -101,7 +110,9 @@ impl ListedDeployment {
                 self.uses.push(redactor.text(&format!("{} is {purpose}", workload.report_name())));
             }
         }
-        // `Named` means that the name of a file, folder or profile shows the purpose.
+
+        // A Redis is only said to be for development if the name of its file, folder or profile
+        // shows that, as `compose.dev.yaml` does.
         for redis in &roles.redis {
             if let Some(workload) = index.get(&redis.server.id.workload)
                 && workload.development() == Some(Development::Named)

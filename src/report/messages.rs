@@ -1,12 +1,14 @@
 //! Renders a run as [Cucumber Messages](https://github.com/cucumber/messages), one JSON object per
 //! line, which Cucumber's reporting tools read.
 //!
-//! The protocol describes a scenario three times: as a node of a Gherkin document, as a "pickle"
-//! (the scenario compiled for running) and as a test case. These refer to each other by ids, which
-//! are built here from the positions of the document, the guarantee, the scenario and the step.
-//!
 //! A guarantee is a promise about a system, written as a Gherkin `Rule`. A document is the list of
 //! the guarantees of one feature.
+//!
+//! The protocol describes a scenario three times: as a node of a Gherkin document, as a "pickle"
+//! (the scenario compiled for running) and as a test case. These refer to each other by ids, which
+//! are built here from positions. For example, `0/2/1` is scenario 1 of guarantee 2 in document 0.
+//! Its pickle is `0/2/1/pickle`, its test case is `0/2/1/test`, and its execution is `0/2/1/try`.
+//! The id of a step adds the step's position, as in `0/2/1/pickle/3`.
 
 use super::{RunReport, Style};
 use crate::verdicts::{Guarantee, Outcome, ScenarioResult};
@@ -53,7 +55,7 @@ struct MessageCase<'v> {
 
 /// Renders the whole run. The style does not apply to this format.
 pub(super) fn render(run: &RunReport, _: &Style) -> String {
-    let run_began = crate::base::time::read(&run.started).unwrap_or(UNIX_EPOCH);
+    let run_start = crate::base::time::read(&run.started).unwrap_or(UNIX_EPOCH);
     let guarantees = run.verdict.guarantees();
     let mut messages = vec![meta(run)];
 
@@ -72,12 +74,12 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
         }
     }
 
-    messages.push(json!({ "testRunStarted": { "timestamp": timestamp(run_began) } }));
+    messages.push(json!({ "testRunStarted": { "timestamp": timestamp(run_start) } }));
     messages.extend(cases.iter().copied().map(test_case));
     for case in cases {
-        messages.extend(execution_messages(run, case, run_began));
+        messages.extend(execution_messages(run, case, run_start));
     }
-    messages.push(run_finished(run, run_began));
+    messages.push(run_finished(run, run_start));
 
     messages.iter().map(|message| format!("{message}\n")).collect()
 }
@@ -92,12 +94,12 @@ fn meta(run: &RunReport) -> Value {
     } })
 }
 
-fn run_finished(run: &RunReport, run_began: SystemTime) -> Value {
+fn run_finished(run: &RunReport, run_start: SystemTime) -> Value {
     let ending = run.exit();
     let mut lines = vec![ending.reason];
     lines.extend(run.verdict.exemptions.iter().map(ToString::to_string));
     json!({ "testRunFinished": {
-        "timestamp": timestamp(run_began + run.took),
+        "timestamp": timestamp(run_start + run.took),
         "success": ending.exit.code() == 0,
         "message": lines.join("\n"),
     } })
@@ -107,13 +109,13 @@ fn run_finished(run: &RunReport, run_began: SystemTime) -> Value {
 fn rules<'v>(document_number: usize, document: &[Guarantee<'v>]) -> Vec<MessageRule<'v>> {
     let mut rules = Vec::new();
     for (rule_number, guarantee) in document.iter().enumerate() {
-        let id = format!("{document_number}/{rule_number}");
+        let rule_id = format!("{document_number}/{rule_number}");
         let mut cases = Vec::new();
         for (case_number, &scenario) in guarantee.scenarios.iter().enumerate() {
-            let id = format!("{id}/{case_number}");
-            cases.push(MessageCase { id, scenario, steps: steps(scenario) });
+            let case_id = format!("{rule_id}/{case_number}");
+            cases.push(MessageCase { id: case_id, scenario, steps: steps(scenario) });
         }
-        rules.push(MessageRule { tag: format!("{id}/0/tag"), id, cases });
+        rules.push(MessageRule { tag: format!("{rule_id}/0/tag"), id: rule_id, cases });
     }
     rules
 }
@@ -226,7 +228,8 @@ fn gherkin_scenario(case: &MessageCase<'_>) -> Value {
     } })
 }
 
-/// Returns a Gherkin location that is `lines_below` the scenario's first line.
+/// Returns a Gherkin location that is `lines_below` the scenario's first line. The callers assume
+/// that the steps follow that line directly, one per line.
 fn location(scenario: &ScenarioResult, lines_below: usize) -> Value {
     json!({ "line": scenario.place.line.max(1) + lines_below as u64, "column": 1 })
 }
@@ -236,25 +239,27 @@ fn location(scenario: &ScenarioResult, lines_below: usize) -> Value {
 fn execution_messages(
     run: &RunReport,
     case: &MessageCase<'_>,
-    run_began: SystemTime,
+    run_start: SystemTime,
 ) -> Vec<Value> {
     let MessageCase { id, scenario, steps } = case;
     let log = super::caveats::log(&run.verdict, scenario);
-    let started_id = format!("{id}/try");
-    let mut now = run_began + scenario.started;
+    let execution_id = format!("{id}/try");
+    // Only the duration of each step is recorded, so its timestamps are found by adding them up.
+    let scenario_start = run_start + scenario.started;
+    let mut step_time = scenario_start;
     let mut messages = vec![json!({ "testCaseStarted": {
-        "id": started_id,
+        "id": execution_id,
         "testCaseId": format!("{id}/test"),
-        "timestamp": timestamp(now),
+        "timestamp": timestamp(step_time),
         "attempt": 0,
     } })];
 
     for (number, step) in steps.iter().enumerate() {
         let step_id = format!("{id}/test/{number}");
         messages.push(json!({ "testStepStarted": {
-            "testCaseStartedId": started_id,
+            "testCaseStartedId": execution_id,
             "testStepId": step_id,
-            "timestamp": timestamp(now),
+            "timestamp": timestamp(step_time),
         } }));
 
         if number + 1 == steps.len() && !log.is_empty() {
@@ -262,24 +267,25 @@ fn execution_messages(
                 "body": log.join("\n"),
                 "contentEncoding": "IDENTITY",
                 "mediaType": "text/x.cucumber.log+plain",
-                "testCaseStartedId": started_id,
+                "testCaseStartedId": execution_id,
                 "testStepId": step_id,
-                "timestamp": timestamp(now),
+                "timestamp": timestamp(step_time),
             } }));
         }
 
-        now += step.took;
+        step_time += step.took;
         messages.push(json!({ "testStepFinished": {
-            "testCaseStartedId": started_id,
+            "testCaseStartedId": execution_id,
             "testStepId": step_id,
             "testStepResult": step_result(step),
-            "timestamp": timestamp(now),
+            "timestamp": timestamp(step_time),
         } }));
     }
 
-    let ended = (run_began + scenario.started + scenario.took).max(now);
+    // The scenario must not appear to end before its last step.
+    let ended = (scenario_start + scenario.took).max(step_time);
     messages.push(json!({ "testCaseFinished": {
-        "testCaseStartedId": started_id,
+        "testCaseStartedId": execution_id,
         "timestamp": timestamp(ended),
         "willBeRetried": false,
     } }));
@@ -306,6 +312,8 @@ fn name(scenario: &ScenarioResult) -> String {
 /// Returns the steps that were started. The last one carries the scenario's outcome, so a
 /// placeholder is added if no step was started.
 fn steps(scenario: &ScenarioResult) -> Vec<MessageStep<'_>> {
+    // A scenario stops at the step that fails, so all steps before the last one have passed. The
+    // status of the last one is set below.
     let mut steps = Vec::new();
     let mut step_kind = "Unknown";
     for step in &scenario.steps {

@@ -28,6 +28,13 @@ pub(super) const NO_VERDICT: (&str, Paint) = OutcomeMark::NoVerdict.symbol();
 pub(super) const NOT_TESTED: (&str, Paint) = OutcomeMark::NotTested.symbol();
 const NOT_COUNTED: (&str, Paint) = ("–", Paint::Quiet);
 
+/// The columns before the text of a list entry, apart from its name: an indent of two, the sign,
+/// one space before the name and two after it.
+const ENTRY_MARGIN: usize = 6;
+/// The columns before the text of a reaction, apart from the mistake's name: an indent of six, a
+/// colon and a space.
+const REACTION_MARGIN: usize = 8;
+
 /// The width to which the line about a guarantee's reaction to a mistake is cut, if the terminal's
 /// width is unknown.
 const DEFAULT_WIDTH: usize = 160;
@@ -35,6 +42,7 @@ const DEFAULT_WIDTH: usize = 160;
 /// Renders two lists for each system: its guarantees, and the mistakes.
 pub(super) fn text(mistakes: &Mistakes, style: &Style) -> String {
     let mut out = String::new();
+    // The field `mutant` is the name of the mistake.
     let name_width = mistakes.results.iter().map(|result| result.mutant.len()).max().unwrap_or(0);
     for system in &mistakes.systems {
         let results: Vec<&MistakeResult> =
@@ -53,7 +61,8 @@ pub(super) fn text(mistakes: &Mistakes, style: &Style) -> String {
         out.push_str(&heading(system, "Mistakes", style));
         for result in results {
             let ((sign, paint), detail) = describe_mistake(result, mistakes.scope);
-            let detail = wrapped(&detail, name_width + 6, style.width.unwrap_or(usize::MAX));
+            let detail =
+                wrapped(&detail, name_width + ENTRY_MARGIN, style.width.unwrap_or(usize::MAX));
             let _ = writeln!(
                 out,
                 "  {} {:name_width$}  {}",
@@ -77,7 +86,7 @@ fn heading(system: &str, title: &str, style: &Style) -> String {
 fn guarantee_lines(guarantee: &ChallengedGuarantee, scope: MutationScope, style: &Style) -> String {
     let ((sign, paint), summary) = describe_proof(guarantee, scope);
     let width = style.width.unwrap_or(usize::MAX);
-    let statement = wrapped(&guarantee.promise, guarantee.id.len() + 6, width);
+    let statement = wrapped(&guarantee.promise, guarantee.id.len() + ENTRY_MARGIN, width);
     let mut out = format!(
         "  {} {}  {statement}\n",
         style.paint(paint, sign),
@@ -90,9 +99,11 @@ fn guarantee_lines(guarantee: &ChallengedGuarantee, scope: MutationScope, style:
     let turns_red = guarantee.proof() == Proof::TurnsRed;
     for attempt in &guarantee.mistakes {
         let Some(detail) = describe_reaction(&attempt.reaction, turns_red) else { continue };
-        let width = style.width.unwrap_or(DEFAULT_WIDTH).saturating_sub(attempt.mutant.len() + 8);
-        let detail = Style::cut(&strip_control_chars(&detail), width);
-        let _ = writeln!(out, "      {}: {}", attempt.mutant, style.paint(Paint::Quiet, detail));
+        let mistake_name = &attempt.mutant;
+        let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
+        let detail_width = line_width.saturating_sub(mistake_name.len() + REACTION_MARGIN);
+        let detail = Style::cut(&strip_control_chars(&detail), detail_width);
+        let _ = writeln!(out, "      {mistake_name}: {}", style.paint(Paint::Quiet, detail));
     }
     out
 }
@@ -100,20 +111,24 @@ fn guarantee_lines(guarantee: &ChallengedGuarantee, scope: MutationScope, style:
 /// Returns the coloured sign that says whether a guarantee was seen to fail. It comes with a
 /// summary, unless the lines about the single mistakes explain the sign.
 ///
-/// `scope` says whether the user selected only some mistakes or guarantees. A few selected mistakes
-/// need not turn every guarantee red.
+/// `scope` says whether the user selected only some mistakes, only some guarantees, or some of
+/// both.
 fn describe_proof(
     guarantee: &ChallengedGuarantee,
     scope: MutationScope,
 ) -> ((&'static str, Paint), Option<&'static str>) {
     match guarantee.proof() {
         Proof::TurnsRed => (GOOD, None),
+        // A few selected mistakes need not turn every guarantee red.
         Proof::NeverRed | Proof::NotTried if scope == MutationScope::Mistakes => {
             (NOT_COUNTED, Some("no selected mistake turns it red"))
         }
+        // The user selected both this guarantee and the mistakes, so one of them should turn it
+        // red.
         Proof::NeverRed if scope == MutationScope::Selected => {
             (BAD, Some("no selected mistake turns it red"))
         }
+        // The guarantee reads the writes back, and still held under a mistake that loses data.
         Proof::NeverRed if guarantee.misses_lost_data => {
             (BAD, Some("nothing turns its check of the writes red"))
         }
@@ -122,6 +137,7 @@ fn describe_proof(
             (NOT_TESTED, Some("not tried: no mistake is known to change what it checks"))
         }
         Proof::NotTested => (NOT_TESTED, Some("not tested under any mistake")),
+        // The test itself failed.
         Proof::Broken => (NO_VERDICT, None),
     }
 }
@@ -144,7 +160,8 @@ fn describe_reaction(reaction: &Reaction, turns_red: bool) -> Option<String> {
     }
 }
 
-/// Returns the coloured sign and the description of a mistake's result.
+/// Returns the coloured sign and the description of a mistake's result. As usual in mutation
+/// testing, a mistake is "killed" if a guarantee notices it, and "survives" otherwise.
 fn describe_mistake(
     result: &MistakeResult,
     scope: MutationScope,
@@ -153,9 +170,11 @@ fn describe_mistake(
         MistakeFate::Killed { guarantees } => {
             (GOOD, format!("turns {} red", guarantees.join(", ")))
         }
+        // A few selected guarantees need not notice every mistake.
         MistakeFate::Survived if scope == MutationScope::Guarantees => {
             (NOT_COUNTED, format!("no selected guarantee notices: {}", result.change))
         }
+        // The user selected both this mistake and the guarantees, so one of them should notice it.
         MistakeFate::Survived if scope == MutationScope::Selected => {
             (BAD, format!("no selected guarantee notices: {}", result.change))
         }

@@ -101,7 +101,8 @@ pub struct RunReport {
     /// Arguments that limited the run to some of the guarantees, such as `--guarantee HA-4`.
     #[serde(default)]
     pub limited_by: Vec<String>,
-    /// Why a limit could not be checked on any Redis.
+    /// Why something that the user asked for was not measured, such as a limit on the downtime in a
+    /// run that had no disruptive event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unmeasured: Option<String>,
     /// Whether the run hit a bug in this program.
@@ -119,8 +120,9 @@ impl RunReport {
     /// on request. The list is empty if the user limited the run, or if no Redis acknowledged a
     /// write.
     fn events_not_run(&self) -> Vec<SurvivalEvent> {
-        let redis_ran = self.verdict.event_results().any(|(_, survival)| survival.acknowledged > 0);
-        if !self.limited_by.is_empty() || !redis_ran {
+        let has_acknowledged_writes =
+            self.verdict.event_results().any(|(_, survival)| survival.acknowledged > 0);
+        if !self.limited_by.is_empty() || !has_acknowledged_writes {
             return Vec::new();
         }
 
@@ -157,6 +159,8 @@ impl RunReport {
         let mut ending = self.verdict.exit_with_required(self.strict, &self.required);
         let passes = ending.exit == Exit::Conformant;
         let ran_nothing = ending.exit == Exit::Undecided && self.verdict.scenarios.is_empty();
+        // A run must not pass if something that the user asked for was never measured. If nothing
+        // ran at all, that reason also explains why. Any other ending, such as a violation, stays.
         if let Some(reason) = &self.unmeasured
             && (passes || ran_nothing)
         {
@@ -169,6 +173,7 @@ impl RunReport {
             ending.reason =
                 format!("{}; exempt and not tested: {}", ending.reason, exempt.join(", "));
         }
+        // A shard is one part of a run that was split across several jobs.
         if let Some(shard) = &self.verdict.shard {
             ending.reason = format!("{} (shard {})", ending.reason, shard.name);
         }
@@ -230,11 +235,14 @@ pub(crate) struct Extras<'a> {
     pub(crate) verbose: bool,
     /// The sections of the specification documents that the guarantees cite.
     pub(crate) coverage: &'a [crate::plan::spec::Coverage],
+    /// The cited documents and the git revision of each set of manifests, for the header of the
+    /// HTML page.
     pub(crate) origins: &'a [SystemOrigin],
 }
 
 impl Format {
-    /// Renders the run with `extras`, which only the text, JSON and HTML formats use.
+    /// Renders the run with `extras`, which only the text, JSON and HTML formats use. The public
+    /// field `render` has no parameter for them, so those three formats are picked by name here.
     pub(crate) fn render_with(&self, run: &RunReport, extras: Extras<'_>, style: &Style) -> String {
         match self.name {
             "text" => escape_ci_commands(&terminal::render(run, style, extras)),

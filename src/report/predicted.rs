@@ -2,7 +2,8 @@
 //!
 //! A finding is an error or warning at one location. A fault is a group of findings that differ
 //! only in their object and location, and is shown once. A deployment is one set of manifests, such
-//! as a chart or a Kustomize overlay. A report is short unless `-v` is given.
+//! as a chart or a Kustomize overlay; findings call it their `system`. A report is short unless
+//! `-v` is given.
 
 use super::{
     Format, ListedDeployment, Paint, Style,
@@ -24,12 +25,16 @@ const MAX_DEPLOYMENTS: usize = 6;
 /// With more deployments than this, a short report omits what they use Redis for, and their
 /// external addresses.
 const MAX_DEPLOYMENTS_IN_DETAIL: usize = 3;
+/// The indent of the further lines of a wrapped text, in columns.
+const CONTINUATION_INDENT: usize = 4;
 
 /// The findings that the rules predict for some manifests, and the options of the report.
 #[derive(Debug, Default)]
 pub(crate) struct Predicted {
     /// The errors and warnings, one for each location.
     pub(crate) findings: Vec<Reported>,
+    /// Minor findings, which are true of most Redis deployments or do not matter for these. The
+    /// text report only counts them.
     pub(crate) hints: Vec<Reported>,
     pub(crate) deployments: Vec<ListedDeployment>,
     /// A line for each path without a Redis, which says what was searched.
@@ -69,6 +74,8 @@ impl Predicted {
         };
 
         let reason = if self.deployments.is_empty() {
+            // `no Redis in deploy: ...` becomes `0 Redis in deploy: ...`, so that the reason starts
+            // with a count in both cases.
             let searched = self.without_redis.join("; ");
             format!("0 Redis {}", searched.trim_start_matches("no Redis "))
         } else {
@@ -104,7 +111,8 @@ pub(crate) const PREDICTED_FORMATS: &[Format<Predicted>] = &[
     },
 ];
 
-/// Counts the faults of one system, or of all if `system` is `None`: `1 error, 2 warnings`.
+/// Counts the faults of the deployment named `system`, or of all deployments if it is `None`:
+/// `1 error, 2 warnings`.
 fn counts(faults: &[FindingGroup<'_>], system: Option<&str>) -> String {
     let mut errors = 0;
     let mut warnings = 0;
@@ -122,8 +130,9 @@ fn counts(faults: &[FindingGroup<'_>], system: Option<&str>) -> String {
         }
     }
 
-    let untested = if untested > 0 { format!(", {untested} not tested") } else { String::new() };
-    format!("{}, {}{untested}", plural(errors, "error"), plural(warnings, "warning"))
+    let untested_note =
+        if untested > 0 { format!(", {untested} not tested") } else { String::new() };
+    format!("{}, {}{untested_note}", plural(errors, "error"), plural(warnings, "warning"))
 }
 
 /// Renders a line for each deployment, then the outlook of each of its Redis (what data it keeps
@@ -134,14 +143,17 @@ fn deployments(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style
     let mut sorted: Vec<&ListedDeployment> = predicted.deployments.iter().collect();
     // Deployments without a Redis come last, because a finding already describes them.
     sorted.sort_by_key(|deployment| deployment.outlook.is_empty());
+    // A single deployment over the limit is shown rather than replaced by "1 more deployments".
     let shows_all = verbose || sorted.len() <= MAX_DEPLOYMENTS + 1;
     let (shown, omitted) = sorted.split_at(if shows_all { sorted.len() } else { MAX_DEPLOYMENTS });
 
     let mut out = String::new();
     let mut shown_details = BTreeSet::new();
     for (index, deployment) in shown.iter().enumerate() {
-        let equals_previous = index > 0 && shown[index - 1].outlook == deployment.outlook;
-        let omits_outlook = !verbose && !deployment.outlook.is_empty() && equals_previous;
+        // A deployment with the same outlook as the one above it only says "keeps the same".
+        let has_outlook = !deployment.outlook.is_empty();
+        let repeats_outlook = index > 0 && shown[index - 1].outlook == deployment.outlook;
+        let omits_outlook = !verbose && has_outlook && repeats_outlook;
 
         out.push_str(&summary_line(deployment, faults, style));
         if omits_outlook {
@@ -152,11 +164,8 @@ fn deployments(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style
         if !omits_outlook {
             let lines = deployment.outlook.iter().map(|outlook| outlook.text.clone()).collect();
             for line in shorten_list(lines, verbose) {
-                let _ = writeln!(
-                    out,
-                    "{}",
-                    style.wrap(&format!("  {}", escape_ci_commands(&line)), 0, 4)
-                );
+                let indented = format!("  {}", escape_ci_commands(&line));
+                let _ = writeln!(out, "{}", style.wrap(&indented, 0, CONTINUATION_INDENT));
             }
         }
         write_details(&mut out, predicted, deployment, &mut shown_details);
@@ -203,7 +212,9 @@ fn write_details<'a>(
         ("external", &deployment.external),
     ];
     for (name, lines) in details {
-        if !in_detail && name != "unknown" {
+        // Unknown settings are listed however many deployments there are.
+        let is_listed = in_detail || name == "unknown";
+        if !is_listed {
             continue;
         }
         let mut new_lines = Vec::new();
@@ -285,9 +296,10 @@ fn text(predicted: &Predicted, style: &Style) -> String {
     report.trim_start().to_owned()
 }
 
-/// Returns each fault as JSON, with the overlays that have it too because they give the same Redis.
+/// Returns each fault as JSON. Kustomize overlays that render the same Redis are checked as one
+/// deployment, so a fault of that deployment lists the other overlays under `same`.
 fn faults_json(predicted: &Predicted, findings: &[Reported]) -> Vec<serde_json::Value> {
-    let overlays: HashMap<_, _> = predicted
+    let overlays_by_deployment: HashMap<_, _> = predicted
         .deployments
         .iter()
         .map(|deployment| (&deployment.name, &deployment.same))
@@ -295,8 +307,11 @@ fn faults_json(predicted: &Predicted, findings: &[Reported]) -> Vec<serde_json::
 
     let mut entries = Vec::new();
     for fault in shared::group(findings) {
-        let affected_overlays: BTreeSet<&String> =
-            fault.systems().filter_map(|system| overlays.get(system).copied()).flatten().collect();
+        let affected_overlays: BTreeSet<&String> = fault
+            .systems()
+            .filter_map(|system| overlays_by_deployment.get(system).copied())
+            .flatten()
+            .collect();
         let mut entry = serde_json::json!(fault);
         if !affected_overlays.is_empty() {
             entry["same"] = serde_json::json!(affected_overlays);

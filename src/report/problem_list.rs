@@ -1,9 +1,12 @@
 //! Renders the numbered problems of a run for a terminal: the first ones in full, and each later
 //! one in a single line.
 //!
-//! A problem is one thing to fix; `problems.rs` builds them. It is shown as a heading and rows with
-//! a label, such as `seen`, `log`, or `again` for the command that repeats the test. A guarantee is
-//! blocked if a fault that it is not about kept it from being tested.
+//! A problem is one thing to fix; `problems.rs` builds them. Its sources are the failed scenarios
+//! and the findings that have this one cause. It is shown as a heading and rows with a label, such
+//! as `seen`, `log`, or `again` for the command that repeats the test.
+//!
+//! A scenario or guarantee is blocked if a fault that it is not about kept it from being tested.
+//! For example, a Redis that does not start blocks a guarantee about failover.
 
 use super::{
     RunReport, Style,
@@ -47,6 +50,8 @@ pub(super) fn text(
 ) -> String {
     let mut out = String::new();
     let full_count = if detail == Detail::Verbose { problems.len() } else { MAX_SHOWN_IN_FULL };
+    // A report with many guarantees is abridged even if it has few problems. Those few problems are
+    // still shown with the usual detail.
     let problem_detail = if detail == Detail::Abridged && problems.len() <= MAX_SHOWN_IN_FULL {
         Detail::Usual
     } else {
@@ -58,8 +63,9 @@ pub(super) fn text(
     for section in sections {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, section[0].urgency.heading()));
         for (position, problem) in section.iter().enumerate() {
-            // A blank line follows each problem that is shown in full.
-            if position > 0 && problem.number <= full_count + 1 {
+            // A blank line follows each problem that is shown in full. Numbers count from 1.
+            let previous_is_in_full = position > 0 && problem.number <= full_count + 1;
+            if previous_is_in_full {
                 out.push('\n');
             }
             if problem.number <= full_count {
@@ -95,7 +101,9 @@ fn details_hint(run: &RunReport) -> String {
 
 /// Returns the first line of a problem, such as `[1] ✗ HA-2  Sentinel does not start`.
 fn heading(problem: &ReportedProblem<'_, '_>, style: &Style) -> String {
-    let (standing, ids) = match &problem.source {
+    // The heading names the guarantees that failed. A blocked scenario or a crashed container says
+    // nothing about a guarantee, so it gets the sign of a violation without any id.
+    let (standing, guarantee_ids) = match &problem.source {
         ProblemSource::Finding(fault) => return diagnostic::heading(problem.number, fault, style),
         ProblemSource::Failure(reason) if !reason.scenario.is_blocked() => {
             (reason.standing, format!("{}  ", reason.ids()))
@@ -107,7 +115,7 @@ fn heading(problem: &ReportedProblem<'_, '_>, style: &Style) -> String {
         "[{}] {} {}{}",
         problem.number,
         style.paint(paint, sign),
-        style.paint(Paint::Strong, ids),
+        style.paint(Paint::Strong, guarantee_ids),
         problem.source.title()
     )
 }
@@ -131,6 +139,7 @@ fn write_problem(
 /// Writes the guarantees that the problem blocks or affects, except for those that are named above.
 fn write_other_guarantees(out: &mut String, problem: &ReportedProblem<'_, '_>, style: &Style) {
     let mut already_named: Vec<&str> = Vec::new();
+    // The finding of a step has the id of its guarantee, such as `HA-4`, which the heading shows.
     if let ProblemSource::Finding(fault) = &problem.source {
         already_named.push(fault.first.finding.id.as_str());
     }
@@ -168,11 +177,12 @@ fn write_further_source(
     style: &Style,
 ) {
     let title = source.title();
-    // Findings come from the diagnostic rules or from the steps of a scenario. If a rule's finding
-    // has the problem's title, the problem already shows that finding as its cause.
+    // A finding with the problem's own title is usually left out: it comes from a diagnostic rule,
+    // and the problem already shows it as its cause. That is not so if a step of a scenario
+    // reported it, so a verbose report shows such a finding with its details.
     let is_reported_by_step = source.findings().iter().all(|(_, finding)| !finding.is_from_rule());
-    let has_details = is_reported_by_step && detail == Detail::Verbose;
-    let adds_information = has_details || title != problem.source.title();
+    let shows_step_details = is_reported_by_step && detail == Detail::Verbose;
+    let adds_information = shows_step_details || title != problem.source.title();
 
     match source {
         ProblemSource::Failure(reason) if !reason.scenario.is_blocked() => {
@@ -183,6 +193,7 @@ fn write_further_source(
         ProblemSource::Finding(fault) if adds_information => {
             write_row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style);
         }
+        // This includes blocked scenarios, whose guarantees are listed in the row `blocks`.
         _ => return,
     }
     if detail == Detail::Verbose {
@@ -239,6 +250,10 @@ fn rows_of_crash(scenario: &ScenarioResult) -> Vec<NamedRow> {
 fn rows_of_failure(run: &RunReport, reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
     let scenario = reason.scenario;
     let mut violation_rows = violation::rows(scenario);
+
+    // If one guarantee failed on its own account, the rows begin with its scenario. Otherwise
+    // `scenario` is only an example, so its step and its citation are dropped, and the rows begin
+    // with the citation of each guarantee.
     let mut rows = if let [guarantee] = &reason.guarantees[..]
         && !scenario.is_blocked()
     {
@@ -255,6 +270,7 @@ fn rows_of_failure(run: &RunReport, reason: &Reason<'_, '_>, detail: Detail) -> 
     rows.push(("again", rerun_command(run, scenario)));
 
     if detail == Detail::Abridged {
+        // The row without a label is the location of the scenario.
         rows.retain(|(name, _)| !matches!(*name, "scenario" | "" | "also" | "evidence"));
     }
     rows
@@ -279,9 +295,10 @@ fn scenario_rows(reason: &Reason<'_, '_>, guarantee: &Guarantee<'_>) -> Vec<Name
     rows
 }
 
-/// Returns a row for each guarantee that cites the specification document it comes from. An
-/// abridged report has only the first citation, and those whose failed step demands more than the
-/// document does.
+/// Returns a row for each guarantee that cites a specification document, with the cited section.
+///
+/// An abridged report has only the first citation, and those for which the feature file demands
+/// more than the document does, if that added step is the one that failed.
 fn citation_rows(reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
     let mut rows = Vec::new();
     for guarantee in &reason.guarantees {
@@ -291,7 +308,8 @@ fn citation_rows(reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
             .filter(|scenario| reason.is_cause_of(scenario))
             .find_map(|scenario| scenario.citation());
         let Some(citation) = citation else { continue };
-        if detail != Detail::Abridged || rows.is_empty() || citation.added_by_us {
+        let is_essential = rows.is_empty() || citation.added_by_us;
+        if is_essential || detail != Detail::Abridged {
             rows.push(("document", format!("{}: {citation}", guarantee.id)));
         }
     }
@@ -302,8 +320,9 @@ fn write_row(out: &mut String, name: &str, text: &str, style: &Style) {
     let label = format!("    {}  ", style.paint(Paint::Quiet, format!("{name:8}")));
     let text = strip_control_chars(text);
     let line = match (name, style.width) {
-        // YAML must keep its lines.
+        // This row has Helm values to paste. `Style::PLAIN` has no width, so it never wraps them.
         ("values", _) => Style::PLAIN.hanging(&label, &text),
+        // A command may only be broken in a way that a shell understands.
         ("again", Some(width)) => Style::PLAIN
             .hanging(&label, &wrap_command(&text, width.saturating_sub(ROW_TEXT_COLUMN))),
         _ => style.hanging(&label, &text),

@@ -1,12 +1,13 @@
 //! Groups the failures and findings of a run into problems, in the order in which to fix them.
 //!
 //! One cause often shows up several times: as a failed scenario, as a crash and as a finding of a
-//! rule. These are merged into one problem with one number, which all report formats share. This
-//! module renders nothing.
+//! rule. Each of these is a *source*. The sources of one cause are merged into one problem with one
+//! number, which all report formats share. This module renders nothing.
 //!
 //! A finding is an error or warning about the manifests, from a diagnostic rule or from a step of a
-//! scenario. A system is one set of manifests. The lifetime `'v` borrows from the `Verdict`, and
-//! `'g` from the guarantees and findings in `ProblemInputs`.
+//! scenario. A guarantee is a requirement that scenarios test, and a system is one set of
+//! manifests. The lifetime `'v` borrows from the `Verdict`, and `'g` from the guarantees and
+//! findings in `ProblemInputs`.
 
 use super::{
     causes::{Reason, mask_numbered_words, reason_of, reasons, sorted_guarantees},
@@ -66,10 +67,20 @@ pub(super) enum ProblemSource<'g, 'v> {
     Finding(FindingGroup<'g>),
 }
 
+/// How much a source says about its cause, from most to least.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum SourceRank {
+    KnownCause,
+    BareFinding,
+    BlockedByKnownCause,
+    UnknownCause,
+    BlockedByUnknownCause,
+}
+
 /// One thing to fix.
 #[derive(Debug)]
 pub(super) struct ReportedProblem<'g, 'v> {
-    /// The position in the report, counted from 1.
+    /// The position in the report, counted from 1. It is 0 until the problems are sorted.
     pub(super) number: usize,
     pub(super) urgency: Urgency,
     /// The source that says most about the cause.
@@ -85,7 +96,8 @@ pub(super) struct ReportedProblem<'g, 'v> {
 /// The guarantees and findings of a run, from which its problems are derived.
 pub(super) struct ProblemInputs<'v> {
     verdict: &'v Verdict,
-    /// Sorted by id. It omits the guarantees that the table in `survival.rs` shows.
+    /// Sorted by id. The tests of built-in events, such as a deleted pod, are left out, because the
+    /// report shows them in a table of their own.
     pub(super) guarantees: Vec<Guarantee<'v>>,
     pub(super) findings: Vec<Reported>,
 }
@@ -134,11 +146,13 @@ impl<'v> ProblemInputs<'v> {
             sources.push((Urgency::Blocker, ProblemSource::Crash(scenario)));
         }
 
-        for fault in shared::group(&self.findings) {
-            if !fault.all().all(|reported| only_repeats_a_failure(self.verdict, reported)) {
+        for group in shared::group(&self.findings) {
+            let is_listed_as_failure =
+                group.all().all(|reported| only_repeats_a_failure(self.verdict, reported));
+            if !is_listed_as_failure {
                 sources.push((
-                    urgency_of_finding(&fault.first.finding),
-                    ProblemSource::Finding(fault),
+                    urgency_of_finding(&group.first.finding),
+                    ProblemSource::Finding(group),
                 ));
             }
         }
@@ -168,8 +182,11 @@ fn merge_by_cause<'g, 'v>(
     mut sources: Vec<(Urgency, ProblemSource<'g, 'v>)>,
 ) -> Vec<ReportedProblem<'g, 'v>> {
     // The first source of a cause represents the others, so a warning must not precede an error.
-    // `max` makes blockers and errors equal here, which leaves their order to the rank.
-    sources.sort_by_key(|(urgency, source)| ((*urgency).max(Urgency::Error), source.rank()));
+    sources.sort_by_key(|(urgency, source)| {
+        // Among blockers and errors, only the rank decides.
+        let urgency = if *urgency == Urgency::Blocker { Urgency::Error } else { *urgency };
+        (urgency, source.rank())
+    });
     let mut problems: Vec<ReportedProblem<'g, 'v>> = Vec::new();
     for (urgency, source) in sources {
         if let Some(existing) = problems.iter_mut().find(|existing| existing.explains(&source)) {
@@ -232,10 +249,14 @@ fn urgency_of_reason(reason: &Reason<'_, '_>, interrupted: bool) -> Option<Urgen
         Standing::Violated if reason.blocked.is_empty() => Some(Urgency::Error),
         Standing::Violated => Some(Urgency::Blocker),
         Standing::Broken => Some(Urgency::NoVerdict),
-        Standing::Undecided
-            if !interrupted && !reason.scenario.is_absent() && reason.snippet().is_none() =>
-        {
-            Some(Urgency::NotTested)
+        Standing::Undecided => {
+            let manifests_lack_it = reason.scenario.is_absent();
+            let config_file_lacks_it = reason.snippet().is_some();
+            if interrupted || manifests_lack_it || config_file_lacks_it {
+                None
+            } else {
+                Some(Urgency::NotTested)
+            }
         }
         _ => None,
     }
@@ -250,8 +271,10 @@ pub(super) fn urgency_of_finding(finding: &Finding) -> Urgency {
     }
 }
 
-/// Whether the finding is the error that stands for a violation that no rule explains. Such an
-/// error has the id of its guarantee.
+/// Whether the finding says no more than that its scenario failed.
+///
+/// If no rule explains why a guarantee such as `HA-2` is violated, the scenario gets an error with
+/// the id `HA-2`. The failed scenario is a source already, so that error must not be a second one.
 fn only_repeats_a_failure(verdict: &Verdict, reported: &Reported) -> bool {
     let is_failure_with_same_id = |scenario: &ScenarioResult| {
         scenario.guarantee == reported.finding.id && scenario.outcome != Outcome::Passed
@@ -260,8 +283,10 @@ fn only_repeats_a_failure(verdict: &Verdict, reported: &Reported) -> bool {
         && verdict.scenarios.iter().any(is_failure_with_same_id)
 }
 
-/// Whether two findings have one cause. Findings of steps have the id of their guarantee, so they
-/// can only be compared by their texts or fixes.
+/// Whether two findings have one cause.
+///
+/// The finding of a rule has the rule's id, which names the cause. The finding of a failed step has
+/// the id of its guarantee, such as `HA-2`, so it can only be compared by its text or its fix.
 fn is_same_cause(first: &Finding, second: &Finding) -> bool {
     if first.place != second.place {
         return false;
@@ -298,26 +323,29 @@ impl<'v> ProblemSource<'_, 'v> {
                 scenario.errors().map(|error| (scenario.system.as_str(), error)).collect()
             }
             Self::Crash(_) => Vec::new(),
-            Self::Finding(fault) => {
-                fault.all().map(|reported| (reported.system.as_str(), &reported.finding)).collect()
+            Self::Finding(group) => {
+                group.all().map(|reported| (reported.system.as_str(), &reported.finding)).collect()
             }
         }
     }
 
     /// Whether this is a group of findings that has the finding at `index`.
     fn has_finding_at(&self, index: usize) -> bool {
-        matches!(self, Self::Finding(fault) if fault.indices.contains(&index))
+        matches!(self, Self::Finding(group) if group.indices.contains(&index))
     }
 
-    /// Returns a sort key that is lower for sources that say more about their cause. A scenario
-    /// whose cause a rule found comes before a bare finding, unless it was blocked.
-    fn rank(&self) -> u8 {
-        let Some(scenario) = self.scenario() else { return 1 };
-        match (scenario.rule_errors().next(), scenario.is_blocked()) {
-            (Some(_), false) => 0,
-            (Some(_), true) => 2,
-            (None, false) => 3,
-            (None, true) => 4,
+    /// Returns a sort key that is lower for sources that say more about their cause.
+    ///
+    /// A scenario whose cause a rule found comes before a bare finding, unless it was blocked: it
+    /// failed because of a fault that its guarantee is not about.
+    fn rank(&self) -> SourceRank {
+        let Some(scenario) = self.scenario() else { return SourceRank::BareFinding };
+        let has_known_cause = scenario.rule_errors().next().is_some();
+        match (has_known_cause, scenario.is_blocked()) {
+            (true, false) => SourceRank::KnownCause,
+            (true, true) => SourceRank::BlockedByKnownCause,
+            (false, false) => SourceRank::UnknownCause,
+            (false, true) => SourceRank::BlockedByUnknownCause,
         }
     }
 
@@ -336,15 +364,18 @@ impl<'v> ProblemSource<'_, 'v> {
         {
             return true;
         }
+        // A failure or a crash has a scenario, and a bare finding has none.
         match (self.scenario(), other.scenario()) {
+            // A failure explains the findings that only repeat it.
             (Some(own_scenario), None) => other_findings.iter().all(|(system, finding)| {
                 *system == own_scenario.system && repeats_failure_of(finding, own_scenario)
             }),
-            // The other scenario has a known cause, and this source does not cover it.
+            // A rule found the other scenario's cause, and it was not among our findings above.
             (_, Some(other_scenario)) if other_scenario.rule_errors().next().is_some() => false,
             (Some(own_scenario), Some(other_scenario)) => {
                 is_same_crash(own_scenario, other_scenario)
             }
+            // A finding explains a scenario whose crash it quotes.
             (None, Some(other_scenario)) => self.findings().iter().any(|(system, finding)| {
                 *system == other_scenario.system && quotes_crash(finding, other_scenario)
             }),
@@ -352,7 +383,7 @@ impl<'v> ProblemSource<'_, 'v> {
         }
     }
 
-    /// Whether it kept the scenario from passing as written.
+    /// Whether it made the scenario fail, or is a crash that had to be left out for it to pass.
     fn caused_failure_of(&self, scenario: &ScenarioResult) -> bool {
         match self {
             Self::Failure(reason) => reason.is_cause_of(scenario),
@@ -366,7 +397,7 @@ impl<'v> ProblemSource<'_, 'v> {
     pub(super) fn title(&self) -> String {
         strip_control_chars(&match self {
             Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => scenario.title(),
-            Self::Finding(fault) => fault.first.finding.title(),
+            Self::Finding(group) => group.first.finding.title(),
         })
     }
 
@@ -376,7 +407,7 @@ impl<'v> ProblemSource<'_, 'v> {
             Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => {
                 scenario.lines_to_edit().next()
             }
-            Self::Finding(fault) => fault.first.finding.place.as_ref(),
+            Self::Finding(group) => group.first.finding.place.as_ref(),
         }
     }
 }
@@ -384,7 +415,7 @@ impl<'v> ProblemSource<'_, 'v> {
 /// A crash in a form that can be compared between scenarios.
 #[derive(PartialEq)]
 struct CrashSignature {
-    /// What happened to the container, in lower case.
+    /// The description of the container's crash, in lower case.
     description: String,
     /// The last lines of the log, without times and addresses.
     log: Vec<String>,
@@ -402,7 +433,8 @@ fn crash_signature(scenario: &ScenarioResult) -> Option<CrashSignature> {
     })
 }
 
-/// Whether two scenarios met the same crash. Their steps may still name different lines.
+/// Whether two scenarios met the same crash, even if their steps point at different lines of the
+/// manifests.
 fn is_same_crash(first: &ScenarioResult, second: &ScenarioResult) -> bool {
     if first.system != second.system {
         return false;
@@ -421,8 +453,10 @@ fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
     names_crash && (finding.severity == Severity::Warning || quotes_log)
 }
 
-/// Whether the finding only repeats why the scenario failed: it quotes the crash, or it is a
-/// warning of the scenario's guarantee that needs no other edit than one of its errors.
+/// Whether the finding only repeats why the scenario failed.
+///
+/// It does if it quotes the scenario's crash. It also does if it is a warning of the same
+/// guarantee, and fixing one of the scenario's errors fixes the warning too.
 fn repeats_failure_of(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let is_warning_of_guarantee =
         finding.severity == Severity::Warning && finding.id == scenario.guarantee;
@@ -457,7 +491,7 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
         self.sources().any(|source| source.covers(system, finding))
     }
 
-    /// Whether it kept the scenario from passing as written.
+    /// Whether it made the scenario fail, or is a crash that had to be left out for it to pass.
     pub(super) fn caused_failure_of(&self, scenario: &ScenarioResult) -> bool {
         self.sources().any(|source| source.caused_failure_of(scenario))
     }
@@ -476,7 +510,7 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
     /// Returns the cause that a rule found, or else the symptom that the scenario saw.
     pub(super) fn text(&self) -> String {
         let scenario = match &self.source {
-            ProblemSource::Finding(fault) => return strip_control_chars(&fault.first.finding.text),
+            ProblemSource::Finding(group) => return strip_control_chars(&group.first.finding.text),
             ProblemSource::Failure(reason) => reason.scenario,
             ProblemSource::Crash(scenario) => scenario,
         };

@@ -1,8 +1,9 @@
 //! Shows the progress of a run, from the events that the runner sends.
 //!
-//! A terminal gets a frame that is redrawn in place. It has the current step of each scenario, what
-//! the step waits for, and the time until that wait times out. A log gets a line for each finished
-//! scenario, and a periodic reminder of what is still running.
+//! A terminal gets a *frame*: a few lines that are redrawn in place, which `Style::live` allows. It
+//! has the current step of each scenario, what the step waits for, and the time until that wait
+//! times out. A log gets a line for each finished scenario, and a periodic reminder of what is
+//! still running.
 //!
 //! `Event` is a message from the runner. A `survival::Event` is something else: a built-in
 //! disruption, such as a deleted pod, whose results the final report shows in a table.
@@ -58,11 +59,13 @@ pub struct Progress {
     purpose: Purpose,
     /// The guarantee id or event name of each scenario of the run.
     selected: Vec<String>,
-    /// The running scenarios, by their index in `selected`.
+    /// The running scenarios, by their index in the list of all scenarios above.
     running: BTreeMap<usize, RunningScenario>,
+    /// The container images that are being downloaded.
     pulls: Pulls,
     finished_count: usize,
-    /// The number of scenarios with each outcome, except those that a table of events reports.
+    /// The number of finished scenarios with each outcome. Those of built-in disruptions are not
+    /// counted, because the final report has a table for them.
     outcome_counts: BTreeMap<Standing, usize>,
     /// The first guarantee for which each cause was reported.
     first_guarantee_by_cause: BTreeMap<CauseKey, String>,
@@ -70,7 +73,9 @@ pub struct Progress {
 
 #[derive(Debug)]
 struct RunningScenario {
+    /// The text of the current step. It is empty until the first step starts.
     step: String,
+    /// When the current step started, or the scenario if no step has.
     since: Instant,
     waiting: Option<Waiting>,
 }
@@ -174,9 +179,9 @@ impl Progress {
         groups
     }
 
-    /// Returns the line of a finished scenario. `earlier` is an earlier guarantee that ended for
-    /// the same reason.
-    fn finished_line(&self, result: &ScenarioResult, earlier: Option<&str>) -> String {
+    /// Returns the line of a finished scenario. `same_cause_as` is the id of an earlier guarantee
+    /// that ended for the same reason.
+    fn finished_line(&self, result: &ScenarioResult, same_cause_as: Option<&str>) -> String {
         let standing = result.outcome.standing();
         let total = self.selected.len();
         let digits = total.to_string().len();
@@ -196,15 +201,15 @@ impl Progress {
             result.guarantee,
             strip_control_chars(&result.scenario),
             seconds(result.took),
-            outcome_suffix(result, earlier)
+            outcome_suffix(result, same_cause_as)
         );
         format!("{number} {} {}", self.style.paint(paint, sign), strip_control_chars(&line))
     }
 
     fn start_step(&mut self, index: usize, text: &str, now: Instant) {
-        let is_event =
+        let is_built_in_disruption =
             self.selected.get(index).is_some_and(|name| name.parse::<survival::Event>().is_ok());
-        let step = if is_event { phase(text) } else { text };
+        let step = if is_built_in_disruption { phase(text) } else { text };
         self.running.insert(index, RunningScenario::new(step, now));
     }
 
@@ -217,17 +222,19 @@ impl Progress {
             *self.outcome_counts.entry(standing).or_default() += 1;
         }
 
-        // `Standing` is ordered from best to worst. Under mutants, scenarios are meant to fail.
-        let is_expected = standing <= Standing::NotProven || self.purpose == Purpose::Mutants;
-        let earlier = self.record_cause(result);
+        let is_no_failure =
+            matches!(standing, Standing::Holds | Standing::HoldsInPart | Standing::NotProven);
+        // A mutant is a copy of the manifests that is broken on purpose, so scenarios should fail.
+        let is_expected = is_no_failure || self.purpose == Purpose::Mutants;
+        let same_cause_as = self.record_cause(result);
 
         // A terminal shows each new failure at once. The final report has the rest, including the
         // table of which writes each Redis keeps.
-        let can_wait = is_expected || earlier.is_some() || result.survival.is_some();
+        let can_wait = is_expected || same_cause_as.is_some() || result.survival.is_some();
         if self.style.live && can_wait {
             return None;
         }
-        Some(self.finished_line(result, earlier.as_deref()))
+        Some(self.finished_line(result, same_cause_as.as_deref()))
     }
 
     /// Remembers the scenario's cause. Returns the guarantee for which this cause was first
@@ -294,11 +301,13 @@ impl Progress {
     }
 }
 
-/// Says why a scenario did not pass, or refers to `earlier`, a guarantee with the same cause.
-fn outcome_suffix(result: &ScenarioResult, earlier: Option<&str>) -> String {
+/// Says why a scenario did not pass, or refers to the earlier guarantee that had the same cause.
+///
+/// A scenario is blocked if it failed because of a fault that its guarantee is not about.
+fn outcome_suffix(result: &ScenarioResult, same_cause_as: Option<&str>) -> String {
     let standing = result.outcome.standing();
     let reason = reason_of(result).lines().next().unwrap_or_default();
-    match (&result.outcome, earlier) {
+    match (&result.outcome, same_cause_as) {
         (Outcome::Passed, _) => String::new(),
         (_, Some(first)) if result.is_blocked() => format!(": blocked, see {first}"),
         (_, None) if result.is_blocked() => format!(": blocked ({reason})"),
@@ -318,6 +327,8 @@ impl Screen for Progress {
         let mut lines = Vec::new();
         match event {
             Event::RunStarted { run_id, purpose, selected, jobs } => {
+                // A run can have several rounds, such as the unchanged manifests and then their
+                // mutants. Each round counts from zero.
                 *self = Self { purpose, selected, ..Self::new(self.style, now) };
                 let variant = match purpose {
                     Purpose::Verify => "",
@@ -345,6 +356,7 @@ impl Screen for Progress {
             }
             Event::ImageComes { image, progress } => {
                 let announcement = self.pulls.record(&image, progress, now);
+                // A terminal shows the download in its frame instead.
                 if !self.style.live {
                     lines.extend(announcement);
                 }
@@ -436,13 +448,13 @@ pub async fn show(
         tokio::time::Instant::now() + REMINDER_INTERVAL,
         REMINDER_INTERVAL,
     );
-    let mut drawn_lines = 0;
+    let mut last_frame_height = 0;
     let mut is_writable = true;
 
     loop {
-        // Permanent lines are written at once. The frame follows the clock, or sixteen busy
-        // scenarios would make it flicker.
-        let (lines, is_tick) = tokio::select! {
+        // Permanent lines are written at once. Otherwise the frame is only redrawn at a tick:
+        // redrawing it at every event of many busy scenarios would make it flicker.
+        let (permanent_lines, is_tick) = tokio::select! {
             event = events.recv() => match event {
                 None | Some(Event::RunFinished) => break,
                 Some(event) => (screen.take(event, Instant::now()), false),
@@ -451,22 +463,22 @@ pub async fn show(
             _ = reminders.tick(), if !screen.is_live() => (screen.reminder(Instant::now()), false),
         };
         let is_live = screen.is_live();
-        let needs_drawing = !lines.is_empty() || (is_live && is_tick);
+        let needs_drawing = !permanent_lines.is_empty() || (is_live && is_tick);
         if !is_writable || !needs_drawing {
             continue;
         }
 
         let frame = if is_live { screen.frame(Instant::now()) } else { Vec::new() };
-        let mut output = erase(drawn_lines);
-        for line in lines.iter().chain(&frame) {
+        let mut output = erase(last_frame_height);
+        for line in permanent_lines.iter().chain(&frame) {
             output.push_str(&escape_ci_commands(line));
             output.push('\n');
         }
-        drawn_lines = frame.len();
+        last_frame_height = frame.len();
         is_writable = write_and_flush(&mut out, &output).is_ok();
     }
 
-    if is_writable && write_and_flush(&mut out, &erase(drawn_lines)).is_err() {
+    if is_writable && write_and_flush(&mut out, &erase(last_frame_height)).is_err() {
         tracing::debug!("standard error was closed before the progress was erased");
     }
 }

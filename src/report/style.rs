@@ -1,5 +1,4 @@
-//! Formats text for terminals: colours, line wrapping, and the escaping of untrusted text. This
-//! module does not depend on verdicts.
+//! Formats text for terminals: colours, line wrapping, and the escaping of untrusted text.
 
 use clap::ValueEnum;
 use console::{Alignment, measure_text_width, pad_str, truncate_str};
@@ -99,26 +98,29 @@ impl Style {
         format!("\x1b[{code}m{text}\x1b[0m")
     }
 
-    /// Breaks a text that starts at column `start` where it is too wide. The lines that this adds
-    /// are indented by `indent`.
-    pub(super) fn wrap(&self, text: &str, start: usize, indent: usize) -> String {
+    /// Breaks a text between words where it is too wide.
+    ///
+    /// `start_column` is the number of columns that the caller has already filled on the first
+    /// line. The lines that this adds are indented by `indent`. The text's own lines are not.
+    pub(super) fn wrap(&self, text: &str, start_column: usize, indent: usize) -> String {
         let Some(width) = self.width else { return text.to_owned() };
         let mut out = String::new();
-        let mut used_columns = start;
+        let mut used_columns = start_column;
         for (line_index, line) in text.split('\n').enumerate() {
             if line_index > 0 {
                 out.push('\n');
                 used_columns = 0;
             }
 
-            let mut has_word = false;
+            let mut line_has_word = false;
             let mut pending_blanks = 0;
             for word in split_unbreakable(line, width.saturating_sub(indent)) {
+                // Each extra blank, as in an indented line, yields an empty word.
                 if word.is_empty() {
                     pending_blanks += 1;
                     continue;
                 }
-                if has_word && used_columns + pending_blanks + Self::columns(word) > width {
+                if line_has_word && used_columns + pending_blanks + Self::columns(word) > width {
                     out.push('\n');
                     used_columns = 0;
                     pending_blanks = indent;
@@ -126,7 +128,7 @@ impl Style {
                 out.push_str(&" ".repeat(pending_blanks));
                 out.push_str(word);
                 used_columns += pending_blanks + Self::columns(word);
-                has_word = true;
+                line_has_word = true;
                 pending_blanks = 1;
             }
         }
@@ -140,18 +142,20 @@ impl Style {
         format!("{prefix}{}", self.wrap(&aligned, indent, indent))
     }
 
-    /// Like [`Self::hanging`], as lines. The text is painted line by line, so that each line can be
-    /// drawn by itself.
+    /// Wraps a text like [`Self::hanging`], but returns separate lines. Each line has its own
+    /// colour codes, so that it can be drawn by itself.
     pub(super) fn paragraph(&self, prefix: &str, paint: Option<Paint>, text: &str) -> Vec<String> {
         let indent = " ".repeat(Self::columns(prefix));
         let mut lines = Vec::new();
+        // Wrap with blanks in place of the prefix, so that the words can be painted without it.
         for line in self.hanging(&indent, text).lines() {
             let words = line.strip_prefix(&indent).unwrap_or(line);
             let words = match paint {
                 Some(paint) => self.paint(paint, words),
                 None => words.to_owned(),
             };
-            lines.push(format!("{}{words}", if lines.is_empty() { prefix } else { &indent }));
+            let margin = if lines.is_empty() { prefix } else { &indent };
+            lines.push(format!("{margin}{words}"));
         }
         lines
     }
@@ -178,7 +182,7 @@ impl Style {
 /// Formats a duration: `0.41 s`, `14.2 s`, `2 min 05 s`.
 pub(super) fn seconds(time: std::time::Duration) -> String {
     let seconds = time.as_secs_f64();
-    // The limits are where rounding would add a digit.
+    // Show three digits. For example, 9.996 becomes `10.0 s`, and not `10.00 s`.
     if seconds < 9.995 {
         format!("{seconds:.2} s")
     } else if seconds < 99.95 {
@@ -207,7 +211,7 @@ pub(crate) fn plural(number: usize, word: &str) -> String {
 pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
     let style = Style { width: Some(width), ..Style::PLAIN };
     let mut indented = style.hanging(&" ".repeat(indent), &strip_control_chars(text));
-    // The caller fills the first line up to `indent`.
+    // Drop the blanks before the first line: the caller has already filled those columns.
     indented.split_off(indent)
 }
 
@@ -217,7 +221,7 @@ fn split_unbreakable(line: &str, width: usize) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut start = 0;
     let mut in_code = false;
-    // An added blank ends the last part.
+    // The loop sees one more blank after the line, so that it also handles the last part.
     for (position, letter) in line.char_indices().chain([(line.len(), ' ')]) {
         if letter == '`' {
             in_code = !in_code;
@@ -244,8 +248,10 @@ pub(super) fn strip_control_chars(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control() || matches!(letter, '\n' | '\t')).collect()
 }
 
-/// Inserts an invisible character into the commands that a GitHub runner would execute from a log:
-/// `::command` at the start of a line, and `##[command]` anywhere.
+/// Keeps a GitHub runner from executing parts of the text as commands when it reads the log.
+///
+/// The commands are `::command` at the start of a line, and `##[command]` anywhere. An invisible
+/// character, U+2060, is inserted into each.
 pub(crate) fn escape_ci_commands(text: &str) -> String {
     let mut escaped = String::new();
     for line in text.split_inclusive(['\n', '\r']) {

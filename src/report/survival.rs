@@ -1,9 +1,13 @@
 //! Renders the table that shows, for each Redis, whether its writes survived each event, such as a
 //! deleted pod or a lost node. The rows refer to numbered findings (errors and warnings).
 //!
-//! A `Survival` is one test of one event, and `Survivals` has all results of one Redis. A `Fate`
-//! says what became of the writes. A `Standing` is the verdict of the scenario, ordered from best
-//! to worst. Workers are the application's processes that take jobs from Redis.
+//! The results come in three sizes:
+//! - A `Survival` is one repetition of the test of one event.
+//! - An `Outcome` sums up all repetitions of that event. Its field `worst` is the worst `Survival`.
+//! - `Survivals` has the `Outcome` of each event for one Redis.
+//!
+//! A `Fate` says what became of the writes. A `Standing` says whether the scenario passed; it is
+//! `Broken` if the test itself failed.
 
 use super::{
     RunReport, Style,
@@ -26,7 +30,8 @@ const DEFAULT_WIDTH: usize = 80;
 const MAX_EVENT_WIDTH: usize = 28;
 
 /// Whether this table and the findings say everything about a guarantee, so that the report need
-/// not list it again. If the test itself failed, the report must also show its evidence.
+/// not list it again. That is so if all its scenarios test events, unless a test itself failed:
+/// then the report must also show its evidence.
 pub(super) fn has_event_table(guarantee: &Guarantee<'_>) -> bool {
     guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
         && guarantee.standing != Standing::Broken
@@ -39,15 +44,18 @@ pub(super) fn name(redis: &Survivals<'_>) -> String {
 
 /// Translates `text` into the terms of Docker Compose, if this Redis comes from a Compose file.
 fn in_native_terms(redis: &Survivals<'_>, text: &str) -> String {
-    let details =
-        redis.results.values().map(|result| &result.details).find(|details| details.of_compose);
-    let Some(details) = details else { return text.to_owned() };
-    let names = &details.compose_names;
-    names.without_pods(&in_compose_words(&names.restore(text)), &details.scaled_services)
+    let compose_result = redis.results.values().find(|result| result.details.of_compose);
+    let Some(Outcome { details, .. }) = compose_result else { return text.to_owned() };
+
+    // A Compose file is tested as Kubernetes objects. Put its names back (`redis_1` for `redis-1`),
+    // then its terms (service for StatefulSet), and then name each pod after its service.
+    let with_compose_names = details.compose_names.restore(text);
+    let with_compose_terms = in_compose_words(&with_compose_names);
+    details.compose_names.without_pods(&with_compose_terms, &details.scaled_services)
 }
 
-/// Names the file that defines a Redis. If its deployment is named after another file, both are
-/// named.
+/// Returns the name of the deployment that a Redis belongs to. If that is a path that does not
+/// contain the Redis, the file that defines it is named too.
 fn origin(redis: &Survivals<'_>) -> String {
     match redis.results.values().find_map(|result| result.details.defined_in.as_deref()) {
         Some(file) => format!("{file}, deployed with {}", redis.system),
@@ -74,8 +82,8 @@ pub(super) struct EventRow {
     pub details: Vec<String>,
 }
 
-/// Returns the rows of one Redis. If no event got as far as a write, and all for the same reason,
-/// they share a row.
+/// Returns one row for each event of a Redis. If no test got as far as a write, and all for the
+/// same reason, there is only one row, named `every event`.
 pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<EventRow> {
     let mut rows: Vec<EventRow> = redis
         .results
@@ -104,8 +112,11 @@ fn event_row(
     findings: &[Reported],
 ) -> EventRow {
     let name = in_native_terms(redis, &event.words());
+    // A user of Compose knows the event by another name, such as `down, up`. Show both.
     let label = match result.compose {
-        Some(commands) if commands != name => format!("{} ({name})", strip_control_chars(commands)),
+        Some(compose_name) if compose_name != name => {
+            format!("{} ({name})", strip_control_chars(compose_name))
+        }
         _ => name,
     };
 
@@ -117,6 +128,7 @@ fn event_row(
             lines.push(reason.to_owned());
         }
     }
+    // Describe the worst repetition, but with the failovers and workers of all of them.
     let survival = Survival { details: result.details.clone(), ..result.worst.clone() };
     lines.extend(details(&survival));
 
@@ -136,16 +148,21 @@ fn downtime_text(milliseconds: u64) -> String {
 
 /// Describes the result of an event for its row. Bad results are in capitals.
 fn result_text(survival: &Survival, standing: Standing) -> String {
+    if standing == Standing::Broken {
+        return "no verdict".into();
+    }
+
     let lost = survival.lost;
     let acknowledged = survival.acknowledged;
+    // Writes in flight are those made during the event. A line below the row reports their loss.
     let keeps = if survival.lost_in_flight().is_some() {
         format!("keeps {acknowledged} earlier writes")
     } else {
         format!("keeps all {acknowledged} writes")
     };
 
-    let fate = match survival.fate {
-        _ if standing == Standing::Broken => return "no verdict".into(),
+    let is_failover_test = survival.event.traits().master_fault.is_some();
+    let fate_text = match survival.fate {
         Fate::NeverStarts if acknowledged > 0 => return "NEVER STARTS again".into(),
         Fate::NeverStarts => return "NEVER STARTS".into(),
         Fate::NotTried if survival.details.only_workers => return workers_result(survival).into(),
@@ -153,21 +170,24 @@ fn result_text(survival: &Survival, standing: Standing) -> String {
         Fate::NotTried => return "not tested".into(),
         Fate::Keeps if survival.doubt().is_some() => format!("{keeps} in this run"),
         Fate::Keeps => keeps,
-        Fate::Waits if survival.event.traits().master_fault.is_some() => {
-            format!("waits for its master, then {keeps}")
-        }
+        Fate::Waits if is_failover_test => format!("waits for its master, then {keeps}"),
         Fate::Waits => format!("waits for its node, then {keeps}"),
         Fate::Loses if lost == acknowledged => format!("LOSES all {acknowledged} writes"),
         Fate::Loses => format!("LOSES {lost} of {acknowledged} writes"),
     };
 
-    match standing {
-        _ if survival.stays_down() => format!("DOES NOT RECOVER; {fate}"),
-        Standing::Violated if survival.fate != Fate::Loses => format!("FAILS; {fate}"),
-        _ => fate,
+    if survival.stays_down() {
+        format!("DOES NOT RECOVER; {fate_text}")
+    } else if standing == Standing::Violated && survival.fate != Fate::Loses {
+        // The writes were kept, so the row would otherwise look like a pass.
+        format!("FAILS; {fate_text}")
+    } else {
+        fate_text
     }
 }
 
+/// Describes an event that tested only workers: the application's processes that take jobs from
+/// Redis.
 fn workers_result(survival: &Survival) -> &'static str {
     let workers = survival.details.workers.iter();
     // `false` sorts first, so one stuck worker decides. It is `None` if no worker has a verdict.
@@ -264,11 +284,13 @@ fn pod_result(fate: Fate) -> &'static str {
 
 fn failover_line(failover: &Failover, stays_down: bool) -> String {
     let Failover { fault, old_master, new_master, .. } = failover;
-    let rejoined = match (failover.rejoined, stays_down) {
-        (true, _) => "rejoined",
+    let rejoined = if failover.rejoined {
+        "rejoined"
+    } else if stays_down {
+        "DID NOT REJOIN"
+    } else {
         // The old master became master again, or the next fault came before it could rejoin.
-        (false, false) => "came back later",
-        (false, true) => "DID NOT REJOIN",
+        "came back later"
     };
 
     let successor = new_master.as_deref().unwrap_or("no replica");
@@ -306,19 +328,14 @@ pub(super) fn progress_line(survival: &Survival, standing: Standing, style: &Sty
 
 /// Returns the colour of an event's result. It is green only if all writes were kept beyond doubt.
 pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
-    match survival.fate {
-        _ if standing >= Standing::Broken
-            || survival.fails_requirement()
-            || survival.stays_down() =>
-        {
-            Paint::Bad
-        }
-        _ if survival.doubt().is_some() => Paint::Warning,
-        Fate::Keeps if standing == Standing::Holds && survival.lost_in_flight().is_none() => {
-            Paint::Good
-        }
-        _ => Paint::Warning,
+    let scenario_failed = matches!(standing, Standing::Broken | Standing::Violated);
+    if scenario_failed || survival.fails_requirement() || survival.stays_down() {
+        return Paint::Bad;
     }
+
+    let keeps_all_writes = survival.fate == Fate::Keeps && survival.lost_in_flight().is_none();
+    let is_proven = standing == Standing::Holds && survival.doubt().is_none();
+    if keeps_all_writes && is_proven { Paint::Good } else { Paint::Warning }
 }
 
 /// Returns the lines that say how clients and applications connected to this Redis.
@@ -370,6 +387,7 @@ fn summary(
     let groups = group_by_outcome(redis);
     let mut parts = Vec::new();
     for group in &groups {
+        // Events are named where it helps to see which of them went wrong.
         let count_is_enough = group.paint == Paint::Good || groups.len() == 1;
         let events = if count_is_enough && group.events.len() > 1 {
             plural(group.events.len(), "event")
@@ -392,6 +410,7 @@ fn summary(
     let line = format!("{} {}", parts.join("; "), references_to(&indices, numbers));
 
     let workers = redis.results.values().flat_map(|result| &result.details.workers);
+    // `listens` is ordered from best to worst. The filter drops the workers without a verdict.
     let worst_worker = workers
         .filter(|worker| worker.listens.is_listening_again().is_some())
         .max_by_key(|worker| &worker.listens);
@@ -488,6 +507,7 @@ fn write_row(
     style: &Style,
 ) {
     let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
+    // The result starts after the event's column, which has two blanks on each side.
     let indent = event_width + 4;
     let next_line = format!("\n{:indent$}", "");
 
@@ -499,10 +519,10 @@ fn write_row(
     let suffix = suffix.trim_end();
     let suffix_fits = indent + row.words.len() + 1 + Style::columns(suffix) <= line_width;
 
-    let gap = if row.event.len() > event_width { next_line.as_str() } else { "  " };
+    let before_result = if row.event.len() > event_width { next_line.as_str() } else { "  " };
     let words = style.paint(row.paint, wrapped(&row.words, indent, line_width));
-    let separator = if suffix_fits { " " } else { next_line.as_str() };
-    let line = format!("  {:event_width$}{gap}{words}{separator}{suffix}", row.event);
+    let before_suffix = if suffix_fits { " " } else { next_line.as_str() };
+    let line = format!("  {:event_width$}{before_result}{words}{before_suffix}{suffix}", row.event);
     let _ = writeln!(out, "{}", line.trim_end());
 
     for detail in &row.details {
@@ -510,8 +530,10 @@ fn write_row(
     }
 }
 
-/// Returns the position of an event's outcome in the line of counts, and the words for the outcome.
-/// Good outcomes come first.
+/// Returns a sort key and the words for an event's outcome. The key orders the line that counts the
+/// outcomes, with the good ones first.
+///
+/// The first arm that applies decides the words, so the arms are not in the order of their keys.
 fn ranked_outcome(result: &Outcome<'_>) -> (u8, &'static str) {
     match result.fate {
         _ if result.standing == Standing::Broken => (7, "with no verdict"),

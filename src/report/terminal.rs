@@ -1,10 +1,12 @@
 //! Renders the final report of `verify` for a terminal: the counts, what to fix first, the
 //! guarantees, and the verdict last. `render` lists the sections in order.
 //!
-//! A guarantee is a Gherkin `Rule` with its scenarios, and its `Standing` is its result, ordered
-//! from best to worst. A document is the feature that holds the guarantees, and a system is the set
-//! of manifests under test. A note is a message from one scenario, a remark is about the whole run,
-//! and a caveat limits what a verdict proves.
+//! A guarantee is a Gherkin `Rule` with its scenarios, and its `Standing` is its result. A document
+//! is the feature that holds the guarantees, and a system is the set of manifests under test. An
+//! event is a built-in disruption, such as a deleted pod.
+//!
+//! The report has three kinds of side information: a *note* is a message from one scenario, a
+//! *remark* is about the whole run, and a *caveat* limits what a verdict proves.
 
 use super::{
     Extras, RunReport, Style,
@@ -39,6 +41,8 @@ const DEFAULT_WIDTH: usize = 100;
 const MAX_TEXT_WIDTH: usize = 76;
 /// Columns for a time: `12 min 05 s`.
 const TIME_WIDTH: usize = 10;
+/// The columns that ` · ` takes between two parts of a line.
+const SEPARATOR_WIDTH: usize = 3;
 /// Most lines under one heading of caveats in an abridged report.
 const MAX_CAVEAT_LINES: usize = 2;
 /// A report with errors is abridged if it has more guarantees than this.
@@ -64,7 +68,8 @@ pub(super) fn render(
     let problems = inputs.problems();
     let detail = detail(verbose, guarantees, &problems);
     let has_events = run.verdict.event_and_worker_results().next().is_some();
-    let shared_notes = if verbose { common_notes(guarantees) } else { BTreeSet::new() };
+    // A verbose report has the notes of all scenarios, so it lists the common ones only once.
+    let notes_as_remarks = if verbose { common_notes(guarantees) } else { BTreeSet::new() };
 
     write_totals(&mut out, run, guarantees, style);
     write_header(&mut out, run, style);
@@ -75,11 +80,12 @@ pub(super) fn render(
     if has_events && let Some(line) = diagnostic::hints(&run.verdict.hints()) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, line));
     }
-    write_guarantees(&mut out, guarantees, &problems, &shared_notes, detail, style);
+    write_guarantees(&mut out, guarantees, &problems, &notes_as_remarks, detail, style);
     write_not_tested(&mut out, guarantees, style);
     out.push_str(&super::exemptions::text(&run.verdict.exemptions, style));
     write_caveats(&mut out, run, detail, style);
-    write_remarks(&mut out, all_remarks(run, shared_notes, coverage), detail, guarantees, style);
+    let every_remark = all_remarks(run, notes_as_remarks, coverage);
+    write_remarks(&mut out, every_remark, detail, guarantees, style);
 
     out.push('\n');
     write_verdict(&mut out, run, style);
@@ -91,18 +97,19 @@ fn detail(
     guarantees: &[Guarantee<'_>],
     problems: &[ReportedProblem<'_, '_>],
 ) -> Detail {
-    let is_red = problems.iter().any(|problem| problem.urgency.is_error());
+    let has_errors = problems.iter().any(|problem| problem.urgency.is_error());
     let is_long = guarantees.len() > MANY_GUARANTEES || problems.len() > MAX_SHOWN_IN_FULL;
     if verbose {
         Detail::Verbose
-    } else if is_red && is_long {
+    } else if has_errors && is_long {
         Detail::Abridged
     } else {
         Detail::Usual
     }
 }
 
-/// Whether nothing ran, and the last line says why.
+/// Whether nothing ran, and the last line says why: a required limit could not be checked on any
+/// Redis, or the tests are split into shards and this shard got none.
 fn has_only_exit_reason(run: &RunReport) -> bool {
     run.verdict.scenarios.is_empty() && (run.unmeasured.is_some() || run.verdict.shard.is_some())
 }
@@ -119,17 +126,17 @@ fn passed_checks(scenario: &ScenarioResult) -> impl Iterator<Item = String> {
     })
 }
 
-/// Writes each document with its guarantees and their notes, except for the `shared_notes`, which
+/// Writes each document with its guarantees and their notes, except for the `common_notes`, which
 /// are shown once as remarks.
 fn write_guarantees(
     out: &mut String,
     guarantees: &[Guarantee<'_>],
     problems: &[ReportedProblem<'_, '_>],
-    shared_notes: &BTreeSet<String>,
+    common_notes: &BTreeSet<String>,
     detail: Detail,
     style: &Style,
 ) {
-    let groups_holding = detail == Detail::Abridged && guarantees.len() > MANY_GUARANTEES;
+    let folds_holding = detail == Detail::Abridged && guarantees.len() > MANY_GUARANTEES;
     let columns = Columns::measure(guarantees, problems, style);
 
     for document in documents(guarantees) {
@@ -142,11 +149,11 @@ fn write_guarantees(
         for guarantee in document {
             if guarantee.is_blocked() {
                 blocked.push(guarantee);
-            } else if groups_holding && guarantee.standing == Standing::Holds {
+            } else if folds_holding && guarantee.standing == Standing::Holds {
                 folded.push(guarantee);
             } else {
                 write_guarantee(out, guarantee, problems, &columns, style);
-                write_notes(out, guarantee, shared_notes, detail, &columns, style);
+                write_notes(out, guarantee, common_notes, detail, &columns, style);
             }
         }
         write_holding_grouped(out, &folded, problems, style);
@@ -158,7 +165,7 @@ fn write_guarantees(
 fn write_notes(
     out: &mut String,
     guarantee: &Guarantee<'_>,
-    shared_notes: &BTreeSet<String>,
+    common_notes: &BTreeSet<String>,
     detail: Detail,
     columns: &Columns,
     style: &Style,
@@ -169,11 +176,12 @@ fn write_notes(
 
     let verbose = detail == Detail::Verbose;
     let scenarios = guarantee.scenarios.iter().copied();
-    let shown = scenarios
-        .clone()
-        .filter(|scenario| verbose || scenario.outcome.standing() > Standing::Undecided);
+    let has_failed = |scenario: &ScenarioResult| {
+        matches!(scenario.outcome.standing(), Standing::Broken | Standing::Violated)
+    };
+    let shown = scenarios.clone().filter(|scenario| verbose || has_failed(scenario));
     let max_notes = if verbose { usize::MAX } else { MAX_NOTES };
-    let mut lines = pack_into_lines(notes(shown, shared_notes, max_notes), columns.notes_width);
+    let mut lines = pack_into_lines(notes(shown, common_notes, max_notes), columns.notes_width);
     if verbose {
         let first_runs = scenarios.filter(|scenario| scenario.repetition == 1);
         lines.extend(first_runs.flat_map(passed_checks));
@@ -185,7 +193,8 @@ fn write_notes(
     }
 }
 
-/// Writes one line for all blocked guarantees, with the problems that block them.
+/// Writes one line for all blocked guarantees, with the problems that block them. A guarantee is
+/// blocked if it failed only because of a fault that it is not about.
 fn write_blocked(
     out: &mut String,
     blocked: &[&Guarantee<'_>],
@@ -234,13 +243,15 @@ fn write_holding_grouped(
             sign(Standing::Holds)
         };
         let verb = if alike.len() == 1 { "holds" } else { "hold" };
-        let limits = if status.trim().is_empty() {
+        let status_suffix = if status.trim().is_empty() {
             String::new()
         } else {
             format!(": {}", strip_control_chars(status.trim()))
         };
-        let text =
-            format!("{} {verb}{limits}", style.paint(Paint::Strong, sorted_ids(&alike).join(", ")));
+        let text = format!(
+            "{} {verb}{status_suffix}",
+            style.paint(Paint::Strong, sorted_ids(&alike).join(", "))
+        );
         let _ =
             writeln!(out, "{}", style.hanging(&format!("  {} ", style.paint(paint, sign)), &text));
     }
@@ -280,6 +291,7 @@ fn write_caveats(out: &mut String, run: &RunReport, detail: Detail, style: &Styl
 
     for (title, mut lines) in sections {
         if detail == Detail::Abridged && lines.len() > MAX_CAVEAT_LINES {
+            // The last line stands for all that do not fit, and lists their guarantees.
             let others = lines
                 .split_off(MAX_CAVEAT_LINES - 1)
                 .into_iter()
@@ -318,10 +330,8 @@ fn write_remarks(
     let remarks = match detail {
         Detail::Verbose => every_remark,
         Detail::Usual if !guarantees.is_empty() => remarks::condensed(every_remark),
-        Detail::Usual | Detail::Abridged => {
-            let verbose = false;
-            remarks::short(&every_remark, verbose)
-        }
+        // Show only the important remarks, and count the others.
+        Detail::Usual | Detail::Abridged => remarks::short(&every_remark, /* verbose */ false),
     };
     if !remarks.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
@@ -449,6 +459,7 @@ fn write_guarantee(
         style.paint(status_paint(guarantee, paint), status_with_references(guarantee, problems));
 
     if let Some(width) = columns.text_width {
+        // Pad a short text, but never cut a long one.
         let text = Style::fit(&text, width.max(Style::columns(&text)));
         let took = style.paint(Paint::Quiet, format!("{took:>TIME_WIDTH$}"));
         let line = format!("{prefix}{text}  {took}  {status}");
@@ -462,7 +473,8 @@ fn write_guarantee(
     let suffix = parts.join(" · ");
     let line = style.hanging(&prefix, &text);
     let used_width = line.lines().last().map_or(0, Style::columns);
-    if used_width + 3 + Style::columns(&suffix) <= columns.indent + columns.notes_width {
+    let line_width = columns.indent + columns.notes_width;
+    if used_width + SEPARATOR_WIDTH + Style::columns(&suffix) <= line_width {
         let _ = writeln!(out, "{line} · {suffix}");
     } else {
         let _ = writeln!(out, "{line}\n{}", style.hanging(&" ".repeat(columns.indent), &suffix));
@@ -477,15 +489,16 @@ fn longest_time(guarantee: &Guarantee<'_>) -> String {
     seconds(guarantee.scenarios.iter().map(|scenario| scenario.took).max().unwrap_or_default())
 }
 
+/// Returns the colour of a guarantee's status. It is that of the sign, but never green: the status
+/// of a guarantee that holds is dim, or yellow if something limits the verdict.
 fn status_paint(guarantee: &Guarantee<'_>, sign_paint: Paint) -> Paint {
     let holds_without_limits = guarantee.standing == Standing::Holds
         && !guarantee.holds_with_warning()
         && guarantee.qualifiers().is_empty();
-    match sign_paint {
-        _ if holds_without_limits => Paint::Quiet,
-        Paint::Good => Paint::Warning,
-        other => other,
+    if holds_without_limits {
+        return Paint::Quiet;
     }
+    if sign_paint == Paint::Good { Paint::Warning } else { sign_paint }
 }
 
 fn status_with_references(
@@ -512,7 +525,8 @@ pub(super) fn status_text(guarantee: &Guarantee<'_>) -> String {
     parts.join(", ")
 }
 
-/// Returns the qualifiers and the warning that limit a guarantee's verdict.
+/// Returns the phrases that limit a guarantee's verdict: its qualifiers, such as
+/// `without the container stats`, and the word `warning` if it has one.
 fn limits(guarantee: &Guarantee<'_>) -> Vec<String> {
     // An error that was fixed in a copy of the manifests does not count as a warning here, because
     // a qualifier already says that the copy was tested.
@@ -533,14 +547,14 @@ fn limits(guarantee: &Guarantee<'_>) -> Vec<String> {
 /// elsewhere.
 pub(super) fn notes<'s>(
     scenarios: impl Iterator<Item = &'s ScenarioResult>,
-    shared_notes: &BTreeSet<String>,
+    common_notes: &BTreeSet<String>,
     max_notes: usize,
 ) -> Vec<String> {
     let mut notes: Vec<String> = Vec::new();
     for note in scenarios.flat_map(|scenario| &scenario.notes) {
         let note = one_line(note);
         // Notes that contradict the document, or say that our example departs from it, are caveats.
-        let is_shown_elsewhere = shared_notes.contains(&note)
+        let is_shown_elsewhere = common_notes.contains(&note)
             || note.starts_with(REFUTED_PREFIX)
             || note.starts_with(DEPARTURE_PREFIX);
         if !is_shown_elsewhere && !notes.contains(&note) {
@@ -561,7 +575,9 @@ fn pack_into_lines(all_notes: Vec<String>, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for note in all_notes {
         match lines.last_mut() {
-            Some(last) if last.chars().count() + note.chars().count() + 3 <= width => {
+            Some(last)
+                if last.chars().count() + note.chars().count() + SEPARATOR_WIDTH <= width =>
+            {
                 last.push_str(" · ");
                 last.push_str(&note);
             }
@@ -610,6 +626,7 @@ fn write_untested_section(
         }
     }
 
+    // A snippet ends with a blank line, and the next section begins with its own.
     if out.ends_with("\n\n") {
         out.pop();
     }
@@ -648,9 +665,9 @@ fn write_guarantee_counts(out: &mut String, run: &RunReport, style: &Style) {
     ];
 
     let mut parts: Vec<String> = Vec::new();
-    for (number, word, paint) in categories {
+    for (number, label, paint) in categories {
         if number > 0 {
-            parts.push(style.paint(paint, format!("{number} {word}")));
+            parts.push(style.paint(paint, format!("{number} {label}")));
         }
     }
 

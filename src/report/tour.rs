@@ -13,7 +13,8 @@ use super::{
 use crate::verdicts::{History, Outcome, ScenarioResult, history::EventKind};
 use std::{collections::BTreeMap, time::Instant};
 
-/// The screen of the tour. The scenarios run at the same time, and are printed in order.
+/// The screen of the tour. The scenarios run at the same time, and are printed in the order of
+/// their titles.
 pub(crate) struct Tour {
     style: Style,
     titles: Vec<&'static str>,
@@ -21,6 +22,7 @@ pub(crate) struct Tour {
     finished: BTreeMap<usize, Box<ScenarioResult>>,
     /// The number of scenarios that are printed, which is also the index of the next one.
     printed: usize,
+    /// The container images that are being downloaded.
     pulls: Pulls,
     started: Instant,
 }
@@ -45,6 +47,7 @@ impl Tour {
         lines.extend(style.paragraph(&number, Some(Paint::Strong), self.titles[index]));
 
         let fault_prefix = format!("   {} ", style.paint(Paint::Bad, "▼"));
+        // The `When` steps of a scenario are the ones that break something.
         for fault in result.steps.iter().filter_map(|step| step.text.strip_prefix("When ")) {
             lines.extend(style.paragraph(&fault_prefix, None, &strip_control_chars(fault)));
         }
@@ -92,8 +95,11 @@ fn observed(result: &ScenarioResult) -> String {
     }
 }
 
-/// Describes the applications' data before and after the faults, or else the failover, the lost
-/// writes and the outage. Returns `None` if nothing was read back.
+/// Describes what the clients of a scenario measured.
+///
+/// If the scenario recorded the applications' data, that is the data before and after the faults.
+/// Otherwise it is the failover, the lost writes and the outage, or `None` if the writes were not
+/// read back.
 fn measurements(history: &History) -> Option<String> {
     if !history.contents.is_empty() {
         return Some(history.contents.iter().map(before_and_after).collect::<Vec<_>>().join("\n"));
@@ -105,12 +111,13 @@ fn measurements(history: &History) -> Option<String> {
 
     let mut parts = Vec::new();
     let last_event = |kind| history.events.iter().rfind(|event| event.kind == kind);
-    if last_event(EventKind::SwitchMaster).is_some()
-        && let Some(new_master) = last_event(EventKind::Writable)
-    {
-        parts.push(new_master.what.clone());
+    let has_failed_over = last_event(EventKind::SwitchMaster).is_some();
+    if has_failed_over && let Some(became_writable) = last_event(EventKind::Writable) {
+        // This description names the new master.
+        parts.push(became_writable.what.clone());
     }
 
+    // Only a scenario that passed gets here, so it expected any loss that it saw.
     let loss = match &history.loss {
         Some(loss) if loss.total => {
             format!("total loss of {}, as expected", plural(loss.writes, "acknowledged write"))
@@ -137,6 +144,7 @@ impl Screen for Tour {
             Event::ScenarioFinished { index, result } => {
                 self.finished.insert(index, result);
                 let mut lines = Vec::new();
+                // A result waits until all scenarios before it are printed.
                 while let Some(result) = self.finished.get(&self.printed) {
                     lines.extend(self.scenario_lines(self.printed, result));
                     self.printed += 1;

@@ -1,10 +1,10 @@
 //! Renders the result of `gate`, which compares two versions of the manifests: as text for the
 //! terminal, as a Markdown comment on a merge request, and as JSON.
 //!
-//! The base is the version before the change. A [`Change`] is one result in both versions, and its
-//! [`Turn`] says whether it got better or worse. It is the result either of an event (a built-in
-//! disruption) or of a guarantee (a Gherkin `Rule` of the user). A finding is a reported problem
-//! with its location and fix. A remark is a note that does not affect the verdict.
+//! The base is the version before the change. [`Changes`] is the whole comparison. A [`Change`] is
+//! one row of it: the result of an event (a built-in disruption) or of a guarantee (a Gherkin
+//! `Rule` of the user) in both versions. Its [`Turn`] says whether the result got better or worse.
+//! A finding is a problem with its location and fix. A remark does not affect the verdict.
 
 mod left_out;
 mod overview;
@@ -52,8 +52,7 @@ const MAX_HEADING_CHARS: usize = 300;
 
 /// The maximum width of the column of events. A longer list gets its own line.
 const MAX_LABEL_WIDTH: usize = 40;
-/// The most entries of `accept` that are written in YAML's block style. If there are more, each
-/// takes one line.
+/// With more entries of `accept` than this, each is written on one line, as `{finding: …}`.
 const MAX_BLOCK_STYLE_ENTRIES: usize = 2;
 /// The most entries of `accept` that are shown in full. More would hide the result.
 const MAX_ACCEPT_ENTRIES: usize = 8;
@@ -101,8 +100,8 @@ fn paint(turn: Turn) -> Paint {
     }
 }
 
-/// Returns the indices of the findings that human-readable reports show. A scenario's finding is
-/// left out if it repeats a cause.
+/// Returns the indices of the findings that human-readable reports show. A finding that no table
+/// cites and that is not accepted is left out if it only repeats one that is shown.
 fn shown_findings(compared: &Compared) -> Vec<usize> {
     let changes = &compared.changes;
     let in_tables: BTreeSet<usize> =
@@ -119,9 +118,9 @@ fn shown_findings(compared: &Compared) -> Vec<usize> {
     shown
 }
 
-/// Whether a scenario's finding adds nothing to the findings that are already `shown`. That is so
-/// if an equal finding is shown, or if it is one of many broken guarantees and an error is shown
-/// that may explain them all.
+/// Whether a finding adds nothing to those already `shown`. That is so if an equal one is shown, or
+/// if it reports one of many broken guarantees and a shown error, such as a crash, may explain them
+/// all. In a system without guarantees, no finding counts as a repeat.
 fn repeats_a_cause(changes: &Changes, reported: &Reported, shown: &[usize]) -> bool {
     let Reported { finding, system, .. } = reported;
     let guarantees: Vec<&Change> = changes
@@ -180,7 +179,7 @@ fn old_findings_line(Compared { changes, strict, .. }: &Compared) -> Option<Stri
     ))
 }
 
-/// Returns the entries of `accept` that let the change pass.
+/// Returns the entries to add under `accept:` in the config file, so that the change passes.
 fn accept_entries(compared: &Compared) -> Vec<String> {
     let to_accept = compared.changes.suggested_accept_entries(compared.strict);
     let mut entries = Vec::new();
@@ -320,7 +319,7 @@ fn write_table(out: &mut String, table: &ChangeTable, style: &Style) {
         let reason_suffix = match row.why.as_str() {
             "" => String::new(),
             reason if row.findings.is_empty() => format!(": {reason}"),
-            references => format!(" {references}"),
+            finding_numbers => format!(" {finding_numbers}"),
         };
         let result_text =
             strip_control_chars(&format!("{}{reason_suffix}", row.result)).replace('\n', "\n    ");
@@ -342,9 +341,9 @@ fn write_notes(out: &mut String, changes: &Changes, style: &Style) {
     }
 
     for reason in &changes.undecided {
-        let has_finding =
+        let is_reported_as_finding =
             changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text));
-        if !has_finding {
+        if !is_reported_as_finding {
             let label = style.paint(Paint::Warning, "not tested:");
             let _ = writeln!(out, "\n{label} {}", strip_control_chars(reason));
         }
@@ -372,10 +371,11 @@ fn write_verdict(out: &mut String, compared: &Compared, style: &Style) {
     let _ = writeln!(out, "{}", ending.summary_line(|words| style.paint(paint, words)));
 }
 
+/// Keeps the quoted source line only in the first finding of each location.
 fn without_repeated_excerpts(mut findings: Vec<Reported>) -> Vec<Reported> {
-    let mut quoted = BTreeSet::new();
+    let mut quoted_places = BTreeSet::new();
     for reported in findings.iter_mut().filter(|reported| reported.excerpt.is_some()) {
-        if !quoted.insert(reported.finding.place.as_ref().map(ToString::to_string)) {
+        if !quoted_places.insert(reported.finding.place.as_ref().map(ToString::to_string)) {
             reported.excerpt = None;
         }
     }
@@ -528,14 +528,14 @@ fn markdown_table(
     numbers: &FindingNumbers,
 ) -> String {
     let mut out = String::new();
-    let mut titled_numbers = BTreeSet::new();
+    let mut already_titled = BTreeSet::new();
     for table in tables {
         for (index, row) in table.rows.iter().enumerate() {
             let name = if index == 0 { escape_markdown(&table.title()) } else { String::new() };
             let result_text = escape_markdown(&row.result);
             let result_text =
                 if row.turn == Turn::Worse { format!("**{result_text}**") } else { result_text };
-            let why = reason_with_titles(row, findings, numbers, &mut titled_numbers);
+            let why = reason_with_titles(row, findings, numbers, &mut already_titled);
             let _ = writeln!(
                 out,
                 "| {name} | {} | {result_text} | {} |",
@@ -552,19 +552,18 @@ fn markdown_table(
 }
 
 /// Returns the text of a row's last column. A finding gets its title and location in the first row
-/// that cites it, and only its number in later rows. `titled_numbers` records the findings that
-/// have had their title.
+/// that cites it, and only its number in later rows. This adds each number to `already_titled`.
 fn reason_with_titles(
     row: &ChangeRow,
     findings: &[Reported],
     numbers: &FindingNumbers,
-    titled_numbers: &mut BTreeSet<usize>,
+    already_titled: &mut BTreeSet<usize>,
 ) -> String {
     let by_number: BTreeMap<usize, &Reported> =
         row.findings.iter().map(|position| (numbers[position], &findings[*position])).collect();
     let mut parts = Vec::new();
     for (number, reported) in by_number {
-        if titled_numbers.insert(number) {
+        if already_titled.insert(number) {
             let place = reported
                 .finding
                 .place
@@ -581,7 +580,7 @@ fn reason_with_titles(
 
 fn markdown_finding(group: &FindingGroup<'_>, number: usize) -> String {
     let mut finding = group.first.finding.clone();
-    let values = finding.fix.as_mut().and_then(|fix| fix.values.take());
+    let yaml_values = finding.fix.as_mut().and_then(|fix| fix.values.take());
     let mut out = format!(
         "* **{}**<br>{}",
         escape_markdown(&shared::headline(group.first, Some(&number))),
@@ -592,9 +591,9 @@ fn markdown_finding(group: &FindingGroup<'_>, number: usize) -> String {
     if !others.is_empty() {
         let _ = write!(out, "<br>Also {}", escape_markdown(&others.join(", ")));
     }
-    // YAML must keep its lines.
-    if let Some(values) = values {
-        let lines: Vec<String> = values.lines().map(escape_for_fence).collect();
+    // The YAML of the fix was taken out above, because `escape_markdown` would join its lines.
+    if let Some(yaml_values) = yaml_values {
+        let lines: Vec<String> = yaml_values.lines().map(escape_for_fence).collect();
         let _ = write!(out, "\n  ```yaml\n  {}\n  ```", lines.join("\n  "));
     }
     out + "\n"
@@ -603,7 +602,6 @@ fn markdown_finding(group: &FindingGroup<'_>, number: usize) -> String {
 /// Renders the comparison as JSON.
 pub(super) fn json(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
-    let Changes { manifest_differences: changed, remarks, .. } = changes;
     let shared_runs: Vec<_> = changes
         .deployments_sharing_results
         .iter()
@@ -616,12 +614,12 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
         "head": compared.head,
         "strict": compared.strict,
         "exit": exit(&changes.exit(compared.strict)),
-        "changed": changed,
+        "changed": changes.manifest_differences,
         "rules": changes.rule_edits,
         "changes": changes.changes,
         "findings": changes.findings,
         "undecided": changes.undecided,
-        "remarks": remarks,
+        "remarks": changes.remarks,
         "not_run": changes.not_run,
         "shared_runs": shared_runs,
     });
@@ -638,7 +636,7 @@ fn escape_markdown(text: &str) -> String {
             '|' | '*' | '_' | '`' | '<' | '>' | '\\' | '[' | ']' | '~' | '&' | '!' => {
                 safe.extend(['\\', letter]);
             }
-            // U+2060 is the invisible word joiner.
+            // The invisible word joiner U+2060 keeps `@name` and `#12` from becoming links.
             '@' | '#' => safe.extend([letter, '\u{2060}']),
             letter => safe.push(letter),
         }

@@ -1,8 +1,9 @@
 //! Arranges the results of a `gate` comparison in tables. Equal rows are merged, and so are equal
 //! tables.
 //!
-//! A [`Change`] is the result of one guarantee or one event (a built-in disruption) before and
-//! after the change. Its [`Turn`] says whether it got better or worse. An event's result is its
+//! [`Changes`] is the whole comparison of the base, the old version of the manifests, with the new
+//! one. A [`Change`] is the result of one guarantee or one event (a built-in disruption) in both
+//! versions, and its [`Turn`] says whether it got better or worse. An event's result is its
 //! [`Fate`], and a guarantee's is its [`Standing`]. A system is the name under which manifests were
 //! tested.
 
@@ -27,8 +28,10 @@ const MAX_LISTED_NAMES: usize = 8;
 /// its reason.
 const MAX_EXPLAINED_GUARANTEES: usize = 3;
 
-/// The guarantees of a system, or the events of each Redis that has these results.
+/// A table of the guarantees of one system, or of the events of one Redis.
 pub(super) struct ChangeTable {
+    /// The systems or Redis workloads that the table is about. There are several if their tables
+    /// had the same text and were merged.
     owners: Vec<TableOwner>,
     pub(super) rows: Vec<ChangeRow>,
     /// The lines for the results that need no row.
@@ -38,7 +41,7 @@ pub(super) struct ChangeTable {
 /// The system or the Redis whose results a table shows.
 #[derive(PartialEq)]
 struct TableOwner {
-    /// `None` for guarantees.
+    /// The Redis, in a table of events. It is `None` in a table of guarantees.
     redis: Option<String>,
     system: String,
 }
@@ -50,7 +53,7 @@ pub(super) struct ChangeRow {
     /// The numbers of its findings, such as `[1] [2]`, or else the reason itself.
     pub(super) why: String,
     pub(super) turn: Turn,
-    /// Positions among the findings that are shown.
+    /// The findings that explain the row, as positions in the list of shown findings.
     pub(super) findings: Vec<usize>,
 }
 
@@ -73,9 +76,10 @@ impl ChangeTable {
                 add_row(&mut rows, row, changes, change, detail);
             }
 
-            let is_one_result =
+            // If all events of a Redis were merged into one row, the label need not list them.
+            let all_events_differ_from_base =
                 owner.redis.is_some() && unchanged_results.is_empty() && differing.len() > 1;
-            if is_one_result && let [row] = rows.as_mut_slice() {
+            if all_events_differ_from_base && let [row] = rows.as_mut_slice() {
                 row.label = "every event".into();
             }
 
@@ -137,6 +141,8 @@ impl ChangeRow {
     fn new(changes: &Changes, change: &Change, shown: &[usize], numbers: &FindingNumbers) -> Self {
         let mut findings: Vec<usize> =
             change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
+        // A test that could not be compared gives its own reason instead of citing findings. A
+        // predicted loss has no test and comes from its finding, so it still cites that.
         if change.turn == Turn::Unknown && !change.is_predicted_loss() {
             findings.clear();
         }
@@ -144,6 +150,7 @@ impl ChangeRow {
             _ if !findings.is_empty() => references_to(&findings, numbers),
             Turn::Gone | Turn::Better => String::new(),
             Turn::AsBad if !change.findings.is_empty() => String::new(),
+            // For a Compose file, this replaces the names and terms of Kubernetes by Compose's.
             _ => changes.in_input_terms(&change.system, &change.why.join("; ")),
         };
         Self {
@@ -180,10 +187,13 @@ fn add_row(
     let find_equal_row = |row: &ChangeRow| {
         rows.iter().position(|known| known.result == row.result && known.why == row.why)
     };
-    let is_further_reason =
+    // If one edit violates ten guarantees, each with its own message, ten rows would bury the
+    // cause. So only the first gives its reason. The others all get the same reference to the full
+    // report, which merges them into one row below.
+    let has_same_result_for_other_reason =
         find_equal_row(&row).is_none() && rows.iter().any(|known| known.result == row.result);
     let is_one_of_many = change.is_of_guarantee()
-        && is_further_reason
+        && has_same_result_for_other_reason
         && breaks_many_guarantees(changes, &change.system);
     if is_one_of_many && detail != Detail::Verbose {
         let why = format!("{FULL_REPORT_FILE} in the evidence folder says why");
@@ -249,13 +259,16 @@ pub(in crate::report) fn describe_change(changes: &Changes, change: &Change) -> 
         Turn::Gone if change.is_of_guarantee() => "NO LONGER TESTED".into(),
         Turn::Gone => "no longer in the manifests; is its data still needed?".into(),
 
+        // The result is worse, but perhaps only because the base won a race that both have.
         Turn::AsBad if change.fate_got_worse() => format!("{after}, depending on timing"),
+        // The result itself may be good, such as `keeps all writes`, while a finding is an error.
         Turn::AsBad if !change.after.is_some_and(Found::is_bad) => "FAILS, as before".into(),
         Turn::AsBad => format!("{after}, as before"),
 
         Turn::NewAndBad if !change.after.is_some_and(Found::is_bad) => "FAILS (new)".into(),
         Turn::New | Turn::NewAndBad => format!("{after} (new)"),
 
+        // The result is the same, but the guarantee's Rule was edited.
         Turn::Same if !is_unchanged(changes, change) => format!("{after}, as edited"),
         Turn::Same => after,
     }
@@ -278,10 +291,13 @@ fn describe_worse(change: &Change, before: &str, after: String) -> String {
     if change.is_of_guarantee() && change.before.is_none() {
         format!("{after} (new)")
     } else if change.is_of_guarantee() && !change.fate_got_worse() {
+        // For example, it is violated in both versions, but now at an earlier step.
         format!("{after} in a new way")
     } else if change.after.is_none() {
+        // The base has a result for a failover, and the new version has none.
         "no replica can take over any more".into()
     } else if change.after == Some(Found::Fate(Fate::NotTried)) {
+        // The event did not run, so only a finding, such as a predicted loss, makes it worse.
         "NEW ERROR".into()
     } else if change.fate_got_worse() {
         transition(before, after)
@@ -290,6 +306,7 @@ fn describe_worse(change: &Change, before: &str, after: String) -> String {
     }
 }
 
+/// Describes a result that could not be compared with that of the base.
 fn describe_unknown(change: &Change, before: &str, after: String) -> String {
     let was_tried = change.after != Some(Found::Fate(Fate::NotTried));
     if change.is_predicted_loss() {
@@ -297,6 +314,8 @@ fn describe_unknown(change: &Change, before: &str, after: String) -> String {
     } else if change.after == Some(Found::Fate(Fate::NeverStarts)) {
         "not tested: NEVER STARTS".into()
     } else if before == after && was_tried && !change.findings.is_empty() {
+        // Both runs gave the same result, but there are findings, such as a worker that could not
+        // be tested. Showing only `keeps all writes` would look like a pass.
         "not tested".into()
     } else if change.before.is_none() {
         format!("{after} (new)")
@@ -330,8 +349,8 @@ fn unchanged_lines(changes: &Changes, unchanged_results: &[&Change]) -> Vec<Stri
     lines
 }
 
-/// Whether a result needs no row of its own. An edited Rule that holds may promise less than
-/// before.
+/// Whether a result is the same as before, and so needs no row of its own. A guarantee whose Rule
+/// was edited always gets a row, because it may now hold only by promising less.
 pub(super) fn is_unchanged(changes: &Changes, change: &Change) -> bool {
     change.turn == Turn::Same && !changes.edited_rules().contains(&change.subject.as_str())
 }

@@ -1,6 +1,9 @@
 //! Manages the evidence folder of a run, which holds the timelines, logs and results of its
 //! scenarios. Checks the folder before anything starts, locks it during the run, and removes the
-//! folders of old runs. Also redacts results before they are reported.
+//! folders of old runs. Also redacts results, which hides their passwords, before they are
+//! reported.
+//!
+//! Throughout, `root` is the folder that holds one subfolder for each run.
 
 use super::{Clock, Evidence, EvidenceError, Excerpts, run_id, slug};
 use crate::{
@@ -33,6 +36,7 @@ const MAX_NAME_BYTES: usize = 48;
 /// Where the evidence of one run goes.
 #[derive(Debug)]
 pub struct Store {
+    /// The run's own folder.
     folder: PathBuf,
     clock: Clock,
     redactor: Redactor,
@@ -56,8 +60,11 @@ fn widen_to_u64(number: impl Into<u64>) -> u64 {
     number.into()
 }
 
-/// Returns another folder for evidence if `root` was created by another user and is not writable:
-/// `fallback`, or else a temporary folder. Returns `None` if `root` needs no replacement.
+/// Returns another folder for evidence if an earlier run made `root` and this user cannot write to
+/// it, as after a run with `sudo`. That folder is `fallback`, or else a new temporary one. Returns
+/// `None` if `root` needs no replacement.
+///
+/// To find out whether a folder can be written, this creates it.
 pub(crate) fn replacement_for(
     root: &Path,
     fallback: Option<PathBuf>,
@@ -78,7 +85,7 @@ pub(crate) fn replacement_for(
     if let Some(fallback) = fallback.filter(|fallback| try_writing(fallback).is_ok()) {
         return Ok(Some(fallback));
     }
-    // Within a run, `TMPDIR` is a folder that is removed at its end.
+    // `TMPDIR` is not used, because a run points it to a folder that is removed at its end.
     let temporary = tempfile::Builder::new()
         .prefix("redis-conformance-evidence-")
         .tempdir_in("/tmp")
@@ -86,7 +93,8 @@ pub(crate) fn replacement_for(
     Ok(Some(temporary.keep()))
 }
 
-/// Makes the folder of a run that begins now, under a name that no other run in `root` has.
+/// Creates the folder of a run that begins now, and returns its name, which is the run's id. No
+/// other run in `root` has that name.
 pub(crate) fn reserve_run(root: &Path, clock: Clock) -> Result<String, EvidenceError> {
     let mut number = std::process::id();
     loop {
@@ -102,7 +110,7 @@ pub(crate) fn reserve_run(root: &Path, clock: Clock) -> Result<String, EvidenceE
     }
 }
 
-/// The contents of a folder of evidence. `latest` links to the newest one with scenarios.
+/// The contents of a run's folder. The link `latest` is moved only to a run with scenarios.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EvidenceContents {
     Scenarios,
@@ -134,17 +142,21 @@ impl Store {
             return Err(EvidenceError::Full { path: folder, free, needed: MIN_FREE_MIB });
         }
 
-        // This lock is held while a run starts. Without it, another run could mistake the new
-        // folder for a finished run. The lock is on the folder, which any user can lock.
+        // Only one run at a time gets past this lock on `root`. Otherwise another run could see our
+        // lock file before we have locked it, and mistake this run for a finished one. The lock is
+        // on the folder itself, because any user can lock that.
         let start_lock = File::open(root).map_err(unwritable)?;
         start_lock.lock().map_err(unwritable)?;
         if !root.join(".gitignore").exists() {
             fs::write(root.join(".gitignore"), "*\n").map_err(unwritable)?;
         }
 
-        let mut lock = File::create(folder.join(LOCK_FILE)).map_err(unwritable)?;
-        lock.write_all(run_id.as_bytes()).and_then(|()| lock.sync_data()).map_err(unwritable)?;
-        let lock = Flock::lock(lock, FlockArg::LockExclusiveNonblock)
+        let mut run_lock = File::create(folder.join(LOCK_FILE)).map_err(unwritable)?;
+        run_lock
+            .write_all(run_id.as_bytes())
+            .and_then(|()| run_lock.sync_data())
+            .map_err(unwritable)?;
+        let run_lock = Flock::lock(run_lock, FlockArg::LockExclusiveNonblock)
             .map_err(|(_, error)| unwritable(error.into()))?;
 
         let mut warnings = Vec::from_iter(prune(root, run_id).map_err(unwritable)?);
@@ -161,7 +173,7 @@ impl Store {
             clock,
             redactor: Redactor::default(),
             warnings,
-            _lock: lock,
+            _lock: run_lock,
         })
     }
 
@@ -218,8 +230,8 @@ impl Store {
     }
 }
 
-/// Removes the oldest finished runs. An active run holds its lock, and a folder without a lock file
-/// is not ours.
+/// Removes the oldest finished runs. A run is finished if its lock file can be locked. A folder
+/// without a lock file was not made by this program, and is left alone.
 ///
 /// Returns a warning for the oldest run that could not be removed.
 fn prune(root: &Path, current_run_id: &str) -> io::Result<Option<String>> {
@@ -263,12 +275,13 @@ fn update_latest_link(root: &Path, run_id: &str) -> io::Result<()> {
     fs::rename(&temporary_link, &link).inspect_err(|_| drop(fs::remove_file(&temporary_link)))
 }
 
-/// Redacts the texts of a finding. The title of a rule's finding stays as it is.
+/// Redacts the texts of a finding. If one of this program's own checks made the finding, its title
+/// is left as it is. If a failed step made it, the title is redacted too.
 fn redact_texts(redactor: &Redactor, finding: &mut Finding) {
-    let is_of_rule = finding.is_from_rule();
+    let is_from_built_in_check = finding.is_from_rule();
     redact_each(redactor, finding.evidence.iter_mut());
     finding.text = redactor.text(&finding.text);
-    if !is_of_rule {
+    if !is_from_built_in_check {
         redact_each(redactor, finding.title.as_mut());
     }
     if let Some(fix) = &mut finding.fix {
@@ -314,16 +327,16 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     redact_each(redactor, &mut result.retried);
     redact_each(redactor, &mut result.stated_title);
 
-    // Each record says how the run differed from production.
-    for record in &mut result.assumed {
-        record.subject = redacted(&record.subject);
-        record.text = redacted(&record.text);
+    // An assumption is a way in which the run differed from production.
+    for assumption in &mut result.assumed {
+        assumption.subject = redacted(&assumption.subject);
+        assumption.text = redacted(&assumption.text);
     }
     for qualifier in &mut result.qualifiers {
-        if let Qualifier::NotAsked { member, reason }
-        | Qualifier::Assumed { phrase: member, reason } = qualifier
+        if let Qualifier::NotAsked { member: subject, reason }
+        | Qualifier::Assumed { phrase: subject, reason } = qualifier
         {
-            *member = redacted(member);
+            *subject = redacted(subject);
             *reason = redacted(reason);
         }
     }

@@ -1,5 +1,8 @@
 //! The thread that writes a scenario's evidence (its timeline, logs and result), so that no step
 //! waits for the disk. It is the one place where secrets are removed from the evidence.
+//!
+//! The timeline, `timeline.jsonl`, has one JSON line for each thing that happened. The index,
+//! `manifest.json`, lists every file of the folder with its size and hash.
 
 use super::EvidenceError;
 use crate::base::redact::Redactor;
@@ -77,13 +80,15 @@ impl EvidenceWriter {
                 WriterMessage::File { name, bytes } => self.write_file(&name, &bytes),
                 WriterMessage::Finish { result, done } => {
                     self.close(Some(result));
-                    let result = self.first_error.take().map_or(Ok(()), Err);
+                    let write_status = self.first_error.take().map_or(Ok(()), Err);
                     // The receiver is gone if the run is being torn down.
-                    drop(done.send(result));
+                    drop(done.send(write_status));
                     return;
                 }
             }
         }
+
+        // All senders were dropped without a `Finish`, so the scenario has no result.
         self.close(None);
     }
 
@@ -115,7 +120,8 @@ impl EvidenceWriter {
         self.record_error(name, result);
     }
 
-    /// Returns an unused file name that cannot lead out of the folder.
+    /// Reserves and returns an unused file name, such as `redis-2.log` if `redis.log` is taken.
+    /// Parts such as `..` are dropped, so that the name cannot lead out of the folder.
     fn free_name(&mut self, name: &str) -> PathBuf {
         let safe_name: PathBuf = Path::new(name)
             .components()
@@ -138,7 +144,8 @@ impl EvidenceWriter {
         candidate
     }
 
-    /// Finishes the folder. The index is written last, so a folder without one is incomplete.
+    /// Finishes the folder. Without a `result`, the index marks the scenario as unfinished. The
+    /// index is written last, so a folder without one is incomplete.
     fn close(&mut self, result: Option<Value>) {
         if self.dropped_lines > 0 {
             let reason = format!("a timeline has at most {MAX_TIMELINE_BYTES} bytes");
@@ -154,9 +161,9 @@ impl EvidenceWriter {
 
         let finished = result.is_some();
         if let Some(result) = result {
-            let result =
+            let serialized =
                 serde_json::to_vec_pretty(&self.redactor.json(result)).map_err(io::Error::from);
-            let written = result.and_then(|bytes| {
+            let written = serialized.and_then(|bytes| {
                 self.index_entries.push(index_entry(Path::new("result.json"), &bytes, None));
                 fs::write(self.folder.join("result.json"), bytes)
             });
@@ -177,7 +184,8 @@ impl EvidenceWriter {
         self.record_error("manifest.json".into(), written);
     }
 
-    /// Remembers the first write error, which leaves the scenario without a verdict.
+    /// Remembers the error if `result` is the first write that failed. `Finish` reports it, and the
+    /// scenario then gets no verdict.
     fn record_error(&mut self, name: PathBuf, result: io::Result<()>) {
         if let Err(cause) = result
             && self.first_error.is_none()

@@ -1,8 +1,11 @@
 //! Renders the HTML report's list of what to fix: one card for each cause, with its fix in plain
 //! sentences and its evidence in a fold (a collapsed `<details>` element).
 //!
-//! Cards link to the rows of the guarantees and events that they affect. A finding is a reported
-//! problem with its location, and a group of findings has one cause.
+//! Further down, the page has a row for each guarantee and for each event (a built-in disruption,
+//! such as a deleted pod). A card links to the rows that it affects.
+//!
+//! A finding is one error or warning at one location. A problem is one thing to fix: it groups the
+//! findings and the failed scenarios that have the same cause.
 
 use super::{
     row::PageRow,
@@ -21,7 +24,8 @@ use crate::{
 };
 use maud::{Markup, html};
 
-/// The maximum width of a text below a heading, in columns.
+/// The maximum width of a card's lead, in columns. The lead is the first line of the card's text,
+/// and is shown right below the heading.
 const MAX_LEAD_COLUMNS: usize = 320;
 /// The maximum width of a line in the fold, in columns. The evidence folder has the rest.
 const MAX_LINE_COLUMNS: usize = 2000;
@@ -30,7 +34,8 @@ const MAX_LINKS: usize = 8;
 
 /// A problem to fix, or a reason why something was not tested.
 pub(super) struct Card<'a> {
-    /// Counts from 1. It is shown only for a problem.
+    /// The card's position, counted from 1. It is 0 until [`numbered`] has seen the whole list. A
+    /// card that only explains why something was not tested does not show it.
     number: usize,
     /// Whether the card only explains why something was not tested.
     explains_untested: bool,
@@ -40,21 +45,24 @@ pub(super) struct Card<'a> {
     /// The object that the card is about.
     subject: Option<String>,
     places: Vec<&'a Place>,
+    /// The findings whose notes, such as the fix, the card shows.
     findings: Vec<&'a Finding>,
-    /// Lines for the config file.
+    /// Suggested lines for the config file, from the message of a skipped scenario.
     snippet: Option<String>,
-    /// Further named notes for the collapsed details.
+    /// Labelled notes for the fold, such as `log` or `source`, in addition to the notes that the
+    /// findings have.
     details: Vec<(&'static str, String)>,
     /// The scenarios that this cause kept from passing, one for each distinct way in which they
     /// failed.
     failures: Vec<&'a ScenarioResult>,
     /// The guarantees that the problem affects.
     guarantees: Vec<&'a Guarantee<'a>>,
-    /// The indices of its findings among those of the run.
+    /// The indices of all findings with this cause, in the run's list of findings. The rows of
+    /// events refer to findings by the same indices.
     finding_indices: Vec<usize>,
 }
 
-/// The named notes of a card.
+/// The notes of a card, each with its label, divided by where they appear.
 struct CardNotes {
     /// Below the heading.
     shown: Vec<(&'static str, String)>,
@@ -66,6 +74,9 @@ struct CardNotes {
 /// something was not tested.
 pub(super) fn cards_for_run<'a>(results: &'a ProblemInputs<'a>) -> Vec<Card<'a>> {
     let problems = results.problems();
+
+    // A `Reason` is one cause for which scenarios did not pass. Those that no problem covers are
+    // reasons why something was not tested.
     let mut untested = reasons(&results.guarantees);
     untested.retain(|reason| {
         !problems.iter().any(|problem| problem.caused_failure_of(reason.scenario))
@@ -82,7 +93,8 @@ pub(super) fn by_urgency(mut cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
 }
 
 pub(super) fn cards_for_finding_groups<'a>(groups: &[FindingGroup<'a>]) -> Vec<Card<'a>> {
-    numbered(groups.iter().map(|group| Card::from_finding_group(group, &[])).collect())
+    let no_guarantees = &[];
+    numbered(groups.iter().map(|group| Card::from_finding_group(group, no_guarantees)).collect())
 }
 
 fn numbered(cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
@@ -117,6 +129,8 @@ impl<'a> Card<'a> {
         }
     }
 
+    /// Builds the card from the problem's main source, which is the finding or failure that says
+    /// most about the cause. Then adds what the problem's further sources contribute.
     fn from_problem(problem: ReportedProblem<'a, 'a>) -> Self {
         let mut card = match &problem.source {
             ProblemSource::Finding(group) => Self::from_finding_group(group, &problem.affected),
@@ -124,6 +138,7 @@ impl<'a> Card<'a> {
                 Self::from_scenario(&problem, scenario)
             }
         };
+
         for source in problem.sources() {
             if let ProblemSource::Failure(reason) = source {
                 card.failures.push(reason.scenario);
@@ -136,6 +151,7 @@ impl<'a> Card<'a> {
                 }
             }
         }
+
         Self {
             urgency: problem.urgency,
             guarantees: problem.affected,
@@ -150,8 +166,11 @@ impl<'a> Card<'a> {
         for excerpt in scenario.errors().filter_map(|error| error.excerpt.as_ref()) {
             details.push(("source", excerpt.trim().to_owned()));
         }
+
+        // These errors come from the diagnostic rules, which explain why a scenario failed.
         details.extend(scenario.rule_errors().skip(1).map(|cause| ("also", cause.text.clone())));
         details.extend(scenario.rule_errors().map(|cause| ("rule", cause.id.clone())));
+
         let card = Self::new(problem.urgency, problem.source.title(), problem.text());
         Self {
             places: scenario.lines_to_edit().collect(),
@@ -174,7 +193,9 @@ impl<'a> Card<'a> {
         details.extend(finding.citation.iter().map(|citation| ("document", citation.to_string())));
         details.extend(group.other_locations().into_iter().map(|location| ("also", location)));
 
-        // The warning of a step has the id of its guarantee, and its scenario as the subject.
+        // A finding comes from a diagnostic rule or from a step of a scenario. That of a step has
+        // the id of its guarantee, such as `HA-4`, and its scenario as the subject. So it has no
+        // rule and no object for the card to name.
         let is_from_a_rule = affected.iter().all(|guarantee| guarantee.id != finding.id);
         let mut subject = None;
         if is_from_a_rule {
@@ -198,7 +219,7 @@ impl<'a> Card<'a> {
             _ => reason.scenario.title(),
         };
         let (text, snippet) = match reason.snippet() {
-            Some((first, snippet)) => (first.to_owned(), Some(snippet.to_owned())),
+            Some((first_line, snippet)) => (first_line.to_owned(), Some(snippet.to_owned())),
             None => (reason.text(), None),
         };
         Self {
@@ -215,10 +236,17 @@ impl<'a> Card<'a> {
             .any(|failure| row.scenarios.iter().any(|scenario| scenario.has_same_cause_as(failure)))
     }
 
+    /// Whether the card's cause shows in the row, so that the two link to each other.
     pub(super) fn concerns(&self, row: &PageRow<'_>) -> bool {
         self.caused_a_failure_in(row)
             || self.guarantees.iter().any(|guarantee| row.shows_guarantee(guarantee))
             || self.finding_indices.iter().any(|index| row.findings.contains(index))
+    }
+
+    /// Whether the card's error kept the row's guarantee from being tested. For example, a Redis
+    /// that does not start blocks a guarantee about failover.
+    fn blocks(&self, row: &PageRow<'_>) -> bool {
+        row.mark == OutcomeMark::Blocked && self.urgency.is_error() && self.caused_a_failure_in(row)
     }
 
     fn kind(&self) -> &'static str {
@@ -240,16 +268,20 @@ impl<'a> Card<'a> {
     }
 
     /// Splits the notes into those below the heading and those in the fold. `lead` is the start of
-    /// the card's text, which is shown already. A fix is never shown without the warning that it
-    /// can lose data.
+    /// the card's text, which is shown already; the rest of the text becomes the note `seen`.
+    ///
+    /// The first `fix`, `caution` and `accepted` notes stay visible. A `caution` warns that the fix
+    /// can lose data, so it must never be hidden while the fix is shown.
     fn notes(&self, lead: &str) -> CardNotes {
-        let rest = self.text.strip_prefix(lead).unwrap_or(&self.text).trim();
-        let notes = self.findings.iter().flat_map(|finding| finding.notes());
+        let text_after_lead = self.text.strip_prefix(lead).unwrap_or(&self.text).trim();
+        let finding_notes = self.findings.iter().flat_map(|finding| finding.notes());
         let details = self.details.iter().map(|(name, text)| (*name, text.as_str()));
 
         let mut shown: Vec<(&'static str, String)> = Vec::new();
         let mut folded = Vec::new();
-        for (name, text) in [("seen", rest)].into_iter().chain(notes).chain(details) {
+        for (name, text) in
+            [("seen", text_after_lead)].into_iter().chain(finding_notes).chain(details)
+        {
             let lines: Vec<_> =
                 text.lines().map(|line| Style::cut(line, MAX_LINE_COLUMNS)).collect();
             let note = (name, lines.join("\n"));
@@ -268,7 +300,7 @@ impl<'a> Card<'a> {
     }
 
     fn render(&self, rows: &[&PageRow<'_>]) -> Markup {
-        // A longer text is only in the fold.
+        // If the first line is too long to be the lead, the whole text goes into the fold.
         let lead = self
             .text
             .lines()
@@ -277,28 +309,27 @@ impl<'a> Card<'a> {
             .unwrap_or_default();
         let lead_adds_to_title =
             !lead.is_empty() && !lead.trim_end_matches('.').eq_ignore_ascii_case(&self.title);
-        // Present if the failed step is a demand of the feature file, and not of the cited
-        // document.
-        let own_demand = self
+
+        // A guarantee may cite a design document, and its feature file may demand more than that
+        // document does. If such an added step failed, the card says so with this citation.
+        let added_demand = self
             .findings
             .iter()
             .filter_map(|finding| finding.citation.as_deref())
             .find(|citation| citation.added_by_us);
         let CardNotes { shown, folded } = self.notes(lead);
+
         let mut concerned: Vec<_> = rows.iter().copied().filter(|row| self.concerns(row)).collect();
         concerned.sort_by_cached_key(|row| row.guarantee.map(|guarantee| id_order(&guarantee.id)));
-        let (blocked, affected): (Vec<_>, Vec<_>) = concerned.into_iter().partition(|row| {
-            row.mark == OutcomeMark::Blocked
-                && self.urgency.is_error()
-                && self.caused_a_failure_in(row)
-        });
+        let (blocked, affected): (Vec<_>, Vec<_>) =
+            concerned.into_iter().partition(|row| self.blocks(row));
 
         html! {
             li class={ "problem card " (self.mark().class()) } id={ "problem_" (self.number) } {
                 span.sign { @if self.explains_untested { "–" } @else { (self.number) } }
                 h3 { (prose(&self.title)) }
                 @if lead_adds_to_title { p { (sentence(lead)) } }
-                @if let Some(citation) = own_demand { p { (sentence(&citation.to_string())) } }
+                @if let Some(citation) = added_demand { p { (sentence(&citation.to_string())) } }
                 @for (name, text) in &shown {
                     p { b { (capitalize(name)) ":" } " " (prose(text)) }
                 }
@@ -336,8 +367,9 @@ fn links(verb: &str, rows: &[&PageRow<'_>]) -> Markup {
     }
 }
 
-/// The cards under their headings. Each heading has its first `max_unfolded` cards, and the others
-/// in a fold.
+/// Renders the cards under the headings of their urgency. Below each heading, the first
+/// `max_unfolded` cards are visible and the others are in a fold. `hints` is a closing line that
+/// counts the minor findings, which get no card.
 pub(super) fn section(
     cards: &[Card<'_>],
     rows: &[&PageRow<'_>],

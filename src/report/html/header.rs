@@ -24,7 +24,7 @@ use std::path::PathBuf;
 const MAX_LISTED_NAMES: usize = 3;
 const COMMIT_DIGITS: usize = 10;
 
-/// Where a system comes from.
+/// The sources of a system that the header names: its design documents and its git revision.
 #[derive(Debug)]
 pub(crate) struct SystemOrigin {
     system: String,
@@ -68,8 +68,8 @@ pub(super) fn name(systems: &[&str]) -> String {
     }
 }
 
-/// Renders the name and the verdict above `facts`. A passing verdict is green only if `is_flawless`
-/// is set.
+/// Renders the name and the verdict above `facts`. The verdict of a run that passed is green if
+/// `is_flawless` is set, and has the colour of a warning otherwise.
 pub(super) fn frame(
     name: &str,
     verdict: &str,
@@ -109,7 +109,7 @@ pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Markup {
             (fact("Revision", &revisions(extras.origins)))
             (fact("Target", &html! { (run.target) ": " (run.platform()) }))
             (fact("Started", &html! {
-                (run.started.get(..16).unwrap_or_default().replace('T', " ")) " UTC"
+                (date_and_minute(&run.started)) " UTC"
             }))
             @if !run.limited_by.is_empty() {
                 (fact("Scope", &html! { a href="#command" { "selected tests only" } }))
@@ -118,9 +118,16 @@ pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Markup {
         (bar(page))
     };
 
+    // Warnings do not count as flaws here, but lost writes and untested parts do.
     let is_flawless = run.verdict.is_fully_tested()
         && page.rows().all(|row| matches!(row.mark, OutcomeMark::Holds | OutcomeMark::Warning));
     frame(&name(&page.systems()), &ending.exit.label(), &ending, is_flawless, &facts)
+}
+
+/// Shortens an RFC 3339 time such as `2025-01-31T09:05:42Z` to `2025-01-31 09:05`.
+fn date_and_minute(time: &str) -> String {
+    const BYTES_UP_TO_MINUTE: usize = 16;
+    time.get(..BYTES_UP_TO_MINUTE).unwrap_or_default().replace('T', " ")
 }
 
 /// Renders a named value, or nothing if the value is empty.
@@ -128,22 +135,26 @@ fn fact(name: &str, value: &Markup) -> Markup {
     html! { @if !value.0.is_empty() { div { dt { (name) } dd { (value) } } } }
 }
 
-/// Links to the documents on the page. A system without any has the titles that its guarantees
-/// cite.
+/// Renders the titles of the design documents that the guarantees cite.
+///
+/// The page includes the documents that are in `extras.coverage`, so their titles are links. For a
+/// system that has no entry there, the titles come from its citations and are plain text.
 fn documents(extras: Extras<'_>) -> Markup {
-    let shown = document::with_ids(extras.coverage)
-        .map(|(id, _, text)| html! { a href={ "#" (id) } { (document::title(text)) } });
-    let is_shown = |origin: &&SystemOrigin| {
+    let links = document::with_ids(extras.coverage)
+        .map(|(id, _system, text)| html! { a href={ "#" (id) } { (document::title(text)) } });
+    let has_documents_on_page = |origin: &&SystemOrigin| {
         extras.coverage.iter().any(|coverage| coverage.system == origin.system)
     };
-    let cited = extras
+    let plain_titles = extras
         .origins
         .iter()
-        .filter(|origin| !is_shown(origin))
+        .filter(|origin| !has_documents_on_page(origin))
         .flat_map(|origin| &origin.documents)
         .map(|title| prose(title));
     html! {
-        @for (index, title) in shown.chain(cited).enumerate() { @if index > 0 { " · " } (title) }
+        @for (index, title) in links.chain(plain_titles).enumerate() {
+            @if index > 0 { " · " } (title)
+        }
     }
 }
 
@@ -178,18 +189,20 @@ fn to_float(count: usize) -> f64 {
     f64::from(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
-/// Renders the bar of outcomes. The list below it repeats the same counts as text.
+/// Renders a bar with one segment for each outcome, as wide as its share of the page's rows. Each
+/// row is a guarantee or an event (a built-in disruption), and its mark is its outcome. The list
+/// below the bar repeats the same counts as text.
 fn bar(page: &Page<'_>) -> Markup {
     let counts = page.counts_by_mark();
     let (guarantees, events) = page.guarantee_and_event_counts();
     let share = |count: usize| svg::percent(to_float(count) / to_float(guarantees + events));
 
-    let sizes = [
+    let totals = [
         (guarantees, "guarantee"),
         (events, "event"),
         (page.run.verdict.scenarios.len(), "scenario"),
     ];
-    let sizes: Vec<String> = sizes
+    let total_labels: Vec<String> = totals
         .into_iter()
         .filter(|(count, _)| *count > 0)
         .map(|(count, word)| plural(count, word))
@@ -199,8 +212,8 @@ fn bar(page: &Page<'_>) -> Markup {
             div.outcomes {
                 svg.bar width="100%" height="18" aria-hidden="true" {
                     @for (mark, count) in &counts {
-                        @let before: usize = counts.range(..mark).map(|(_, count)| count).sum();
-                        rect class=(mark.class()) x=(share(before)) width=(share(*count))
+                        @let preceding: usize = counts.range(..mark).map(|(_, count)| count).sum();
+                        rect class=(mark.class()) x=(share(preceding)) width=(share(*count))
                             height="18" {}
                     }
                 }
@@ -210,7 +223,7 @@ fn bar(page: &Page<'_>) -> Markup {
                             (mark.sign()) " " b { (count) } " " (mark.counted(*count))
                         }
                     }
-                    li.total { (sizes.join(" · ")) " · " (seconds(page.run.took)) }
+                    li.total { (total_labels.join(" · ")) " · " (seconds(page.run.took)) }
                 }
             }
         }

@@ -66,7 +66,8 @@ impl<'a> Page<'a> {
         (guarantees, self.rows().count() - guarantees)
     }
 
-    /// Returns the names of the systems, in the order of the run.
+    /// Returns the names of the systems (the sets of manifests that were tested), in the order of
+    /// the run.
     fn systems(&self) -> Vec<&'a str> {
         let mut seen = BTreeSet::new();
         self.run
@@ -79,7 +80,7 @@ impl<'a> Page<'a> {
     }
 }
 
-/// Writes the page of `verify` and `demo`.
+/// Renders the page of `verify` and `demo`.
 pub(super) fn render(run: &RunReport, extras: Extras<'_>) -> String {
     let guarantees = sorted_guarantees(&run.verdict);
     let results = ProblemInputs::new(&run.verdict);
@@ -106,7 +107,7 @@ pub(super) fn render(run: &RunReport, extras: Extras<'_>) -> String {
     html_document(&header::name(&page.systems()), &run.exit(), &body)
 }
 
-/// Writes the page of `check`.
+/// Renders the page of `check`, which predicts findings without running anything. It has no rows.
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     let ending = predicted.exit();
     let cards = card::cards_for_finding_groups(&shared::group(&predicted.findings));
@@ -116,38 +117,45 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
 
     let is_flawless = cards.is_empty();
     let hints = diagnostic::hints(&predicted.hints);
+    let no_facts = html! {};
+    let max_unfolded = cards.len();
     let body = html! {
-        (header::frame(&name, "checked", &ending, is_flawless, &html! {}))
-        main { (card::section(&cards, &[], cards.len(), hints.as_deref())) }
+        (header::frame(&name, "checked", &ending, is_flawless, &no_facts))
+        main { (card::section(&cards, &[], max_unfolded, hints.as_deref())) }
     };
     html_document(&name, &ending, &body)
 }
 
-/// Writes the page of `gate` and `fix`: the verdict, a card for each finding, and the text report.
+/// Renders the page of `gate` and `fix`: the verdict, a card for each finding, and the text report.
+/// A passing verdict is green if `is_flawless` is set, and has the colour of a warning otherwise.
 pub(super) fn comparison(
     name: &str,
     ending: &Ending,
-    is_green: bool,
+    is_flawless: bool,
     findings: &[Reported],
-    report: &str,
+    text_report: &str,
 ) -> String {
     let cards = card::by_urgency(card::cards_for_finding_groups(&shared::group(findings)));
+    let no_facts = html! {};
+    let max_unfolded = cards.len();
     let body = html! {
-        (header::frame(name, &ending.exit.label(), ending, is_green, &html! {}))
+        (header::frame(name, &ending.exit.label(), ending, is_flawless, &no_facts))
         main {
-            (card::section(&cards, &[], cards.len(), None))
-            section { h2 { "The whole report" } div.card { pre { (report.trim()) } } }
+            (card::section(&cards, &[], max_unfolded, None))
+            section { h2 { "The whole report" } div.card { pre { (text_report.trim()) } } }
         }
     };
     html_document(name, ending, &body)
 }
 
 fn html_document(name: &str, ending: &Ending, body: &Markup) -> String {
-    // With this policy, even text that escaped its quoting could not load, run or send anything.
-    let [style, script] = [STYLE, SCRIPT].map(|text| BASE64_STANDARD.encode(Sha256::digest(text)));
+    // The Content Security Policy allows only our own style and script, by their hashes. Even if
+    // text from a manifest got into the page unescaped, it could not load, run or send anything.
+    let [style_hash, script_hash] =
+        [STYLE, SCRIPT].map(|text| BASE64_STANDARD.encode(Sha256::digest(text)));
     let policy = format!(
-        "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; base-uri \
-         'none'; form-action 'none'"
+        "default-src 'none'; style-src 'sha256-{style_hash}'; script-src 'sha256-{script_hash}'; \
+         base-uri 'none'; form-action 'none'"
     );
     let html = html! {
         (DOCTYPE)
@@ -181,6 +189,7 @@ fn with_line_breaks(page: &str) -> String {
         if BLOCK_ELEMENTS.contains(&name) {
             lines.push('\n');
         }
+        // Put back the `<` that `split` removed before every part but the first.
         if index > 0 {
             lines.push('<');
         }
@@ -190,8 +199,9 @@ fn with_line_breaks(page: &str) -> String {
     lines
 }
 
-/// Renders the caveats of the verdicts: retries, claims of a document that the run refuted, and
-/// verdicts that are about this program's example servers.
+/// Renders the section with what limits the verdicts. Examples are a scenario that was retried, a
+/// claim of a design document that the run refuted, and a test that used this program's example
+/// servers instead of the user's images.
 fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
     let sections = Vec::from_iter(caveats::sections(guarantees));
     let link = |guarantee: &Guarantee<'_>| {
@@ -205,9 +215,9 @@ fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
                 h2 { "Caveats" }
                 div.card.notes { @for (title, lines) in &sections {
                     h3 { (title) }
-                    ul { @for (guarantees, text) in lines {
+                    ul { @for (concerned, text) in lines {
                         li {
-                            @for (index, guarantee) in guarantees.iter().enumerate() {
+                            @for (index, guarantee) in concerned.iter().enumerate() {
                                 @if index > 0 { ", " }
                                 (link(guarantee))
                             }
@@ -225,6 +235,7 @@ fn rerun_command(page: &Page<'_>) -> String {
     let run = page.run;
     let mut words = vec!["verify"];
     words.extend(page.systems());
+    // These are the user's own arguments, such as `--manifests DIR` and `--guarantee HA-4`.
     words.extend(run.chosen_by.iter().chain(&run.limited_by).map(String::as_str));
     for event in &run.required {
         words.extend(["--require", event.name()]);
@@ -238,6 +249,7 @@ fn rerun_command(page: &Page<'_>) -> String {
 /// Renders the footer: the command that repeats the run, the evidence folder, and the remarks.
 fn footer(page: &Page<'_>) -> Markup {
     let run = page.run;
+    // Each scenario keeps its logs in a folder of its own, inside the run's evidence folder.
     let evidence =
         run.verdict.scenarios.iter().find_map(|scenario| scenario.evidence.as_deref()?.parent());
     let result = format!(

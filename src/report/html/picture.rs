@@ -33,25 +33,28 @@ const MAX_NAME_BYTES: usize = 14;
 pub(super) struct Picture {
     /// A one-sentence description, for screen readers.
     pub(super) summary: String,
-    /// Events, with lines that go through everything below.
+    /// A flag for each event: a label at the top of the chart, with a vertical line that runs down
+    /// through everything below.
     pub(super) flags: Vec<Flag>,
     /// The number of rows that the events' labels take.
     pub(super) flag_rows: usize,
     /// A histogram for each outcome of the writes.
     pub(super) histograms: Vec<WriteHistogram>,
-    /// RPO, RTO and the limit.
+    /// The brackets for the lost writes (recovery point, RPO), the outage (recovery time, RTO) and
+    /// the time that recovery may take.
     pub(super) measures: Vec<MeasuredSpan>,
     /// One lane for each server.
     pub(super) servers: Vec<Lane>,
     /// The period in which two masters accepted writes at once.
     pub(super) two_masters: Option<MeasuredSpan>,
-    /// The time since the first fault.
+    /// The marks of the time axis, which counts from the first fault.
     pub(super) ticks: Vec<AxisTick>,
 }
 
 /// A text at a horizontal position.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ChartLabel {
+    /// The position, from 0 (left edge) to 1 (right edge).
     pub(super) at: f64,
     /// Whether the text ends at the position. Otherwise it starts there.
     pub(super) is_right_aligned: bool,
@@ -63,6 +66,8 @@ pub(super) struct ChartLabel {
 pub(super) struct Flag {
     pub(super) kind: EventKind,
     pub(super) label: ChartLabel,
+    /// The row of the label, counted from 0 at the top. Labels that would overlap get different
+    /// rows.
     pub(super) row: usize,
 }
 
@@ -140,6 +145,8 @@ impl Picture {
 fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
     let mut measures = Vec::new();
     if let Some(loss) = &history.loss {
+        // If every write is lost, the span only shows how long the test had been writing. That is
+        // no recovery point.
         let text = if loss.total {
             format!("total loss of {}", plural(loss.writes, "write"))
         } else {
@@ -155,7 +162,9 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
             "writes had not come through again".into()
         };
         let mut bracket = scale.measure("rto", outage.span, text);
-        bracket.is_open_ended |= !outage.recovered;
+        if !outage.recovered {
+            bracket.is_open_ended = true;
+        }
         measures.push(bracket);
     }
 
@@ -166,14 +175,17 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
     measures
 }
 
-/// Maps the times within a span to fractions of the chart's width.
+/// Maps times to fractions of the chart's width. It holds the period that the whole chart covers.
 #[derive(Clone, Copy)]
 struct Scale(Span);
 
 impl Scale {
     fn at(self, time: Duration) -> f64 {
-        let since = time.as_secs_f64() - self.0.from.as_secs_f64();
-        (since / self.0.time().as_secs_f64().max(0.001)).clamp(0.0, 1.0)
+        let Self(chart_span) = self;
+        let since_start = time.as_secs_f64() - chart_span.from.as_secs_f64();
+        // The minimum avoids a division by zero.
+        let chart_seconds = chart_span.time().as_secs_f64().max(0.001);
+        (since_start / chart_seconds).clamp(0.0, 1.0)
     }
 
     fn range_of(self, span: Span) -> XRange {
@@ -182,18 +194,18 @@ impl Scale {
 
     /// Lays out the bracket for a period, with `text` as its label.
     fn measure(self, name: &'static str, span: Span, text: String) -> MeasuredSpan {
-        let part = self.range_of(span);
+        let range = self.range_of(span);
         let label_width = (width(&text) + LABEL_GAP) / MIN_CHART_WIDTH;
         // The label has its row to itself. It starts with the bracket if it fits, else it ends with
         // the bracket, else it starts at the left edge.
-        let (at, is_right_aligned) = match part {
+        let (at, is_right_aligned) = match range {
             XRange { from, .. } if from + label_width <= 1.0 => (from, false),
             XRange { until, .. } if label_width <= until => (until, true),
             _ => (0.0, false),
         };
         MeasuredSpan {
             name,
-            range: part,
+            range,
             is_open_ended: span.until > self.0.until,
             label: ChartLabel { at, is_right_aligned, text },
         }
@@ -201,8 +213,8 @@ impl Scale {
 }
 
 impl ChartLabel {
-    /// Puts a text to the right of a position if it fits there, or else on the side with more
-    /// space. A text that is still too long is truncated.
+    /// Puts a text to the right of the position `at` if it fits there, or else on the side with
+    /// more space. A text that is still too long is truncated.
     fn at(at: f64, text: &str) -> Self {
         let room_right = (1.0 - at) * MIN_CHART_WIDTH - LABEL_GAP;
         let room_left = at * MIN_CHART_WIDTH - LABEL_GAP;
@@ -229,6 +241,7 @@ impl ChartLabel {
     }
 }
 
+/// Estimates the width of a text, in points.
 #[expect(clippy::cast_precision_loss, reason = "a text has few letters")]
 fn width(text: &str) -> f64 {
     text.chars().count() as f64 * LETTER_WIDTH
@@ -244,7 +257,7 @@ pub(super) fn sentinel_event_name(kind: EventKind) -> Option<&'static str> {
     }
 }
 
-/// The short text of an event. The timeline has all of it.
+/// Returns the short label of an event. The timeline below the chart has the full description.
 fn flag_text(event: &Event) -> String {
     match event.kind {
         EventKind::SubjectivelyDown => "seen as down".into(),
@@ -252,7 +265,9 @@ fn flag_text(event: &Event) -> String {
         EventKind::SwitchMaster => "failover".into(),
         EventKind::Healed => "healed".into(),
         EventKind::Fault | EventKind::Writable | EventKind::Ready => {
+            // `each of 3 pods is cut off, which hides the master` loses its second clause.
             let clause = event.what.split(", which ").next().unwrap_or_default();
+            // A long name is dropped: `redis-zv67lf4sf8-cmf8n is deleted` becomes `deleted`.
             match clause.split_once(' ') {
                 Some((name, rest)) if name.len() > MAX_NAME_BYTES => {
                     rest.trim_start_matches("is ").to_owned()
@@ -288,10 +303,13 @@ fn is_clear_of(label: &ChartLabel, row: usize, other: &Flag) -> bool {
     let other_line = other.label.at * MIN_CHART_WIDTH;
 
     match other.row.cmp(&row) {
+        // In the same row, the two labels must not overlap.
         Ordering::Equal => {
             other_extent.end() < extent.start() || extent.end() < other_extent.start()
         }
+        // The other label is further down, so this label's line must miss it.
         Ordering::Greater => !other_extent.contains(&line),
+        // The other label is further up, so its line must miss this label.
         Ordering::Less => other_line <= *extent.start() || other_line >= *extent.end(),
     }
 }
@@ -323,6 +341,8 @@ fn write_histograms(writes: &Writes, scale: Scale) -> Vec<WriteHistogram> {
     histograms
 }
 
+/// Scales `bins`, the numbers of writes in equal slices of time, so that the tallest bar has height
+/// 1.
 fn histogram(
     name: &'static str,
     bins: &[u32],
@@ -342,6 +362,8 @@ fn acknowledged_caption(writes: &Writes) -> String {
     format!("{} acknowledged{before}{rate}", total(&writes.acknowledged))
 }
 
+/// Returns the end of a caption that counts the writes from before the chart begins, if there are
+/// any.
 fn before_note(count: u32) -> String {
     if count > 0 { format!(", {count} before") } else { String::new() }
 }
@@ -355,9 +377,11 @@ fn total(bins: &[u32]) -> u32 {
 }
 
 fn lane(server: &Server, scale: Scale) -> Lane {
-    // Pods differ at the ends of their names, so a long name loses its start.
+    // Pods differ at the ends of their names, as `redis-0` and `redis-1` do, so a long name must
+    // lose its start. A label is truncated at its end, so the name is reversed before and after.
     let reversed = |text: &str| text.chars().rev().collect::<String>();
-    let name = reversed(&ChartLabel::at(0.0, &reversed(&server.name)).text);
+    let reversed_label = ChartLabel::at(0.0, &reversed(&server.name));
+    let name = reversed(&reversed_label.text);
     Lane {
         name,
         states: server

@@ -28,13 +28,15 @@ pub(super) struct RowGroup<'a> {
 
 /// A guarantee or an event.
 pub(super) struct PageRow<'a> {
+    /// The HTML id by which links refer to the row.
     anchor: String,
+    /// The outcome, which decides the row's symbol and colour.
     pub(super) mark: OutcomeMark,
     /// `HA-4`, or `Pod deleted`.
     name: String,
     /// The text of the guarantee, or what happened to the writes.
     pub(super) text: String,
-    /// The limits of the verdict.
+    /// Short caveats of a guarantee's verdict, such as `without the container stats`.
     pub(super) qualifiers: Vec<String>,
     /// Further measurements of an event.
     measured: Vec<String>,
@@ -43,13 +45,12 @@ pub(super) struct PageRow<'a> {
     /// `None` for an event.
     pub(super) guarantee: Option<&'a Guarantee<'a>>,
     pub(super) scenarios: Vec<&'a ScenarioResult>,
-    /// The indices of an event's findings.
+    /// For an event, the indices of its findings in the run's list of findings. Empty for a
+    /// guarantee.
     pub(super) findings: Vec<usize>,
 }
 
 /// Returns the rows in groups: first the events of each Redis, then the guarantees of each feature.
-/// A generic guarantee, which applies to any manifests, only runs some events and gets no row of
-/// its own.
 pub(super) fn groups<'a>(
     run: &'a RunReport,
     guarantees: &'a [Guarantee<'a>],
@@ -57,11 +58,8 @@ pub(super) fn groups<'a>(
 ) -> Vec<RowGroup<'a>> {
     let mut groups: Vec<RowGroup<'a>> =
         run.verdict.survivals().iter().map(|redis| events(run, redis, findings)).collect();
-    let is_only_events = |guarantee: &Guarantee<'_>| {
-        is_generic(&guarantee.id)
-            && guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
-    };
-    for guarantee in guarantees.iter().filter(|guarantee| !is_only_events(guarantee)) {
+
+    for guarantee in guarantees.iter().filter(|guarantee| !is_shown_as_events(guarantee)) {
         let system = guarantee.system;
         let row = PageRow::from_guarantee(guarantee);
         match groups
@@ -78,7 +76,8 @@ pub(super) fn groups<'a>(
         }
     }
 
-    // Anchors must be unique on the page.
+    // Anchors must be unique on the page, but the systems `a/b` and `a.b` both give `a-b`. A
+    // repeated anchor gets hyphens appended until it is unique.
     let mut taken = BTreeSet::new();
     for row in groups.iter_mut().flat_map(|group| &mut group.rows) {
         while !taken.insert(row.anchor.clone()) {
@@ -88,11 +87,23 @@ pub(super) fn groups<'a>(
     groups
 }
 
+/// Whether the rows of the events already show all scenarios of a guarantee, so that it needs no
+/// row of its own. That is so for a generic guarantee, such as `GEN-1`, which applies to any
+/// manifests and only runs some events.
+fn is_shown_as_events(guarantee: &Guarantee<'_>) -> bool {
+    is_generic(&guarantee.id)
+        && guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
+}
+
+/// Returns the rows for the events of one Redis. `redis` has the result of each event, and the
+/// texts come from the table that the terminal report shows.
 fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) -> RowGroup<'a> {
     let table = survival::rows(redis, findings);
+    // The table has a row for each event, in the same order. The exception is a Redis that never
+    // took a write, for example because it does not start: it may have one row for all events.
     let events_share_a_row = table.len() < redis.results.len();
     let mut rows = Vec::new();
-    for (row, (event, result)) in table.into_iter().zip(&redis.results) {
+    for (table_row, (event, result)) in table.into_iter().zip(&redis.results) {
         let mut scenarios = Vec::new();
         for (scenario, tested) in run.verdict.event_and_worker_results() {
             let is_of_redis = scenario.system == redis.system
@@ -103,21 +114,25 @@ fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) 
             }
         }
 
-        let standing = scenarios
+        // A `Standing` is a verdict such as "holds" or "violated". The worst is the greatest.
+        let worst_standing = scenarios
             .iter()
             .map(|scenario| scenario.outcome.standing())
             .fold(result.standing, Ord::max);
+        // For a Compose file, the event has the name by which Compose users know it. That name is
+        // kept as it is written.
+        let is_compose = result.compose.is_some();
         rows.push(PageRow {
             anchor: anchor(&[redis.system, redis.redis, event.name()]),
-            mark: OutcomeMark::for_scenarios(standing, &scenarios),
-            name: if result.compose.is_some() { row.event } else { capitalize(&row.event) },
-            text: capitalize(&unstressed(&row.words)),
+            mark: OutcomeMark::for_scenarios(worst_standing, &scenarios),
+            name: if is_compose { table_row.event } else { capitalize(&table_row.event) },
+            text: capitalize(&unstressed(&table_row.words)),
             qualifiers: Vec::new(),
-            measured: row.details.iter().map(|line| unstressed(line)).collect(),
-            downtime: row.down,
+            measured: table_row.details.iter().map(|line| unstressed(line)).collect(),
+            downtime: table_row.down,
             guarantee: None,
             scenarios,
-            findings: row.findings,
+            findings: table_row.findings,
         });
     }
     RowGroup {
@@ -128,8 +143,8 @@ fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) 
     }
 }
 
-/// An id of letters, digits and hyphens, which starts with its system. The other ids of the page
-/// have no hyphen.
+/// Joins `parts` to an HTML id of letters, digits and hyphens. It cannot collide with the other ids
+/// of the page, such as `problem_1`, because those have no hyphen.
 fn anchor(parts: &[&str]) -> String {
     parts.join("-").replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
 }
@@ -138,6 +153,7 @@ impl<'a> PageRow<'a> {
     fn from_guarantee(guarantee: &'a Guarantee<'a>) -> Self {
         let scenarios = guarantee.scenarios.clone();
         let mut qualifiers = guarantee.qualifiers();
+        // A scenario can pass and still note that a claim of the system's design document is wrong.
         let is_refuted = scenarios
             .iter()
             .flat_map(|scenario| &scenario.notes)
@@ -148,7 +164,7 @@ impl<'a> PageRow<'a> {
 
         let outages =
             scenarios.iter().filter_map(|scenario| scenario.history.as_ref()?.outage.as_ref());
-        let down = outages.max_by_key(|outage| outage.span.time()).map(|outage| {
+        let downtime = outages.max_by_key(|outage| outage.span.time()).map(|outage| {
             let at_least = if outage.recovered { "" } else { "at least " };
             format!("down {at_least}{}", seconds(outage.span.time()))
         });
@@ -159,7 +175,7 @@ impl<'a> PageRow<'a> {
             text: guarantee.promise.to_owned(),
             qualifiers,
             measured: Vec::new(),
-            downtime: down,
+            downtime,
             guarantee: Some(guarantee),
             scenarios,
             findings: Vec::new(),
@@ -176,7 +192,7 @@ impl<'a> PageRow<'a> {
     }
 }
 
-/// The rows below their filter.
+/// Renders the section with the filter bar and all rows.
 pub(super) fn section(page: &Page<'_>) -> Markup {
     let (guarantees, events) = page.guarantee_and_event_counts();
     let title = match (guarantees, events) {
@@ -212,6 +228,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
 /// Renders the filter bar, which is hidden until the script shows it.
 fn filter(page: &Page<'_>) -> Markup {
     let mut marks: Vec<OutcomeMark> = page.counts_by_mark().into_keys().collect();
+    // The filter works by CSS class. Two marks share the class `not-tested`, and get one button.
     marks.dedup_by_key(|mark| mark.class());
     html! {
         div.filter role="search" hidden {
@@ -231,15 +248,21 @@ fn filter(page: &Page<'_>) -> Markup {
     }
 }
 
-/// Renders a row with its collapsed scenarios. The id is inside the collapsed part, so that a
-/// browser expands it for a link even without the script.
+/// Renders a row as a `<details>` element with its scenarios inside. The id is inside the collapsed
+/// part, so that a browser expands it for a link even without the script.
+///
+/// `has_room_to_unfold` says that the page has few guarantees. A guarantee with a chart then starts
+/// unfolded.
 fn details(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Markup {
+    // A history is the record of a fault over time. That of the longest outage is drawn as a small
+    // chart beside the downtime.
     let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());
     let history = charted
         .max_by_key(|scenario| scenario::outage(scenario))
         .and_then(|scenario| scenario.history.as_deref());
-    let problems: Vec<_> = page.cards.iter().filter(|card| card.concerns(row)).collect();
-    let notes = notes(row.scenarios.iter().copied(), &page.common_notes, usize::MAX);
+    let related_cards: Vec<_> = page.cards.iter().filter(|card| card.concerns(row)).collect();
+    let max_notes = usize::MAX;
+    let notes = notes(row.scenarios.iter().copied(), &page.common_notes, max_notes);
     let is_open = has_room_to_unfold && row.guarantee.is_some() && history.is_some();
 
     html! {
@@ -249,10 +272,10 @@ fn details(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Mark
                 span.promise {
                     (prose(&row.text))
                     @for line in &row.measured { " " span.measured { (prose(line)) } }
-                    @if !row.qualifiers.is_empty() || !problems.is_empty() {
+                    @if !row.qualifiers.is_empty() || !related_cards.is_empty() {
                         " " span.tags {
                             @for qualifier in &row.qualifiers { span { (prose(qualifier)) } " " }
-                            @for card in &problems { (card.link()) " " }
+                            @for card in &related_cards { (card.link()) " " }
                         }
                     }
                 }

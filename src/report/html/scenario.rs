@@ -19,8 +19,8 @@ use crate::{
 use maud::{Markup, html};
 use std::{collections::BTreeSet, time::Duration};
 
-/// A page with no more guarantees or scenarios than this, such as that of a demo, has room to
-/// unfold them.
+/// On a page with at most this many guarantees or scenarios, such as that of a demo, their
+/// collapsible details start unfolded.
 pub(super) const MAX_EXPANDED: usize = 5;
 
 pub(super) fn render_all(run: &RunReport, scenarios: &[&ScenarioResult]) -> Markup {
@@ -33,7 +33,8 @@ pub(super) fn render_all(run: &RunReport, scenarios: &[&ScenarioResult]) -> Mark
     }
 }
 
-/// Groups the repetitions by scenario. Scenarios that did not pass come first.
+/// Groups the results by the name of their scenario, because a run can repeat each scenario several
+/// times. The groups with the worst verdict come first.
 fn group_repetitions<'v>(scenarios: &[&'v ScenarioResult]) -> Vec<Vec<&'v ScenarioResult>> {
     let mut groups: Vec<Vec<&ScenarioResult>> = Vec::new();
     for &scenario in scenarios {
@@ -52,10 +53,14 @@ fn group_repetitions<'v>(scenarios: &[&'v ScenarioResult]) -> Vec<Vec<&'v Scenar
 /// Picks the repetitions to show: one for each distinct failure, or else the one with the longest
 /// outage.
 fn representatives<'v>(repetitions: &[&'v ScenarioResult]) -> Vec<&'v ScenarioResult> {
-    let mut endings = BTreeSet::new();
+    let mut seen_endings = BTreeSet::new();
     let mut failures = Vec::new();
     for &scenario in repetitions {
-        if scenario.outcome != Outcome::Passed && endings.insert(ending(scenario)) {
+        if scenario.outcome == Outcome::Passed {
+            continue;
+        }
+        let is_new_ending = seen_endings.insert(ending(scenario));
+        if is_new_ending {
             failures.push(scenario);
         }
     }
@@ -79,7 +84,7 @@ pub(super) fn outage(scenario: &ScenarioResult) -> Option<Duration> {
     Some(scenario.history.as_ref()?.outage.as_ref()?.span.time())
 }
 
-/// Renders one of the `repetitions` of a scenario.
+/// Renders `scenario`, which is one of the `repetitions` of the same scenario.
 fn render_scenario(
     run: &RunReport,
     scenario: &ScenarioResult,
@@ -90,16 +95,11 @@ fn render_scenario(
         repetitions.iter().filter(|other| ending(other) == ending(scenario)).count();
     let mark = OutcomeMark::for_scenarios(standing, &[scenario]);
 
-    // The cause and the fix are in the list of problems.
-    let mut failure_facts = violation::rows(scenario);
-    let has_own_failure = matches!(mark, OutcomeMark::Violated | OutcomeMark::NoVerdict);
-    failure_facts.retain(|(name, _)| {
-        let describes_failure =
-            matches!(*name, "document" | "expected" | "seen" | "step" | "because");
-        *name == "feature" || (has_own_failure && describes_failure)
-    });
+    let failure_facts = failure_rows(scenario, mark);
 
     let has_room_to_unfold = run.verdict.scenarios.len() <= MAX_EXPANDED;
+    // If the fault had no effect such as an outage or lost writes, the chart's caption has nothing
+    // to report. Only the steps then show what was checked.
     let only_steps_show_the_result =
         scenario.history.as_deref().is_some_and(|history| effects::all(history).is_empty());
 
@@ -140,7 +140,24 @@ fn render_scenario(
     }
 }
 
-/// Where the scenario and its evidence are, and how to repeat it if it did not pass.
+/// Returns the labelled rows that say how a scenario failed. The cause and the fix are left out,
+/// because the page's list of problems has them.
+///
+/// A scenario that was blocked by an unrelated fault, or was not tested, has no failure of its own.
+/// It keeps only the rows that point to lines of the feature file.
+fn failure_rows(scenario: &ScenarioResult, mark: OutcomeMark) -> Vec<(&'static str, String)> {
+    let has_own_failure = matches!(mark, OutcomeMark::Violated | OutcomeMark::NoVerdict);
+    let mut rows = violation::rows(scenario);
+    rows.retain(|(label, _)| match *label {
+        "feature" => true,
+        "document" | "expected" | "seen" | "step" | "because" => has_own_failure,
+        _ => false,
+    });
+    rows
+}
+
+/// Returns the labelled rows that say where the scenario and its evidence are, and how to repeat it
+/// if it did not pass.
 fn location_rows(run: &RunReport, scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     let mut rows =
         vec![("feature", format!("{}:{}", nearby(&scenario.place.file), scenario.place.line))];
@@ -156,18 +173,19 @@ fn location_rows(run: &RunReport, scenario: &ScenarioResult) -> Vec<(&'static st
     rows
 }
 
-/// Renders the chart of a fault with a caption and a timeline. The text has all facts of the chart.
+/// Renders the chart of a fault with a caption and a timeline. The caption and the timeline state
+/// in text all facts of the chart.
 fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) -> Markup {
     let picture = Picture::from_history(history);
-    let mut states: Vec<State> = history
+    let mut legend_states: Vec<State> = history
         .servers
         .iter()
         .flat_map(|server| &server.stood)
         .map(|period| period.state)
         .collect();
-    states.sort_unstable();
-    states.dedup();
-    let since = |at: Duration| effects::since_fault(history, at);
+    legend_states.sort_unstable();
+    legend_states.dedup();
+    let since_fault = |at: Duration| effects::since_fault(history, at);
     let has_chart = history.writes.is_some() || !history.servers.is_empty();
     html! {
         figure {
@@ -178,7 +196,7 @@ fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) 
             @if has_chart {
                 (svg::draw(&picture))
                 ul.legend {
-                    @for state in states { li { (svg::swatch(state)) (legend_text(state)) } }
+                    @for state in legend_states { li { (svg::swatch(state)) (legend_text(state)) } }
                 }
             }
             details.fold open[has_room_to_unfold] {
@@ -186,21 +204,22 @@ fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) 
                 ul.timeline {
                     @for event in &history.events {
                         li {
-                            span { (since(event.at)) }
+                            span { (since_fault(event.at)) }
                             div {
                                 (prose(&event.what))
-                                @if let Some(word) = sentinel_event_name(event.kind) {
-                                    " (" (word) ")"
+                                @if let Some(sentinel_name) = sentinel_event_name(event.kind) {
+                                    " (" (sentinel_name) ")"
                                 }
                             }
                         }
                     }
                     @if let Some(limit) = &history.limit {
                         li {
-                            span { (since(limit.span.until)) }
+                            span { (since_fault(limit.span.until)) }
                             div {
-                                "recovery is due, by " (prose(&limit.by)) @if let Some(line)
-                                    = &limit.place {
+                                // `by` is the source of the limit, such as the Sentinels' settings.
+                                "recovery is due, by " (prose(&limit.by))
+                                @if let Some(line) = &limit.place {
                                     " (" (place(line)) ")"
                                 }
                             }
@@ -212,7 +231,9 @@ fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) 
     }
 }
 
-/// Renders a table of each application's items before and after the fault.
+/// Renders a table with a row for each application, such as a database server. The row lists the
+/// items that the application held before the fault, such as its tenants, and whether each one is
+/// still there.
 fn before_and_after(applications: &[Contents]) -> Markup {
     html! {
         @if let Some(first) = applications.first() {

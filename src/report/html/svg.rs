@@ -13,10 +13,16 @@ use std::fmt::Write as _;
 const LINE_HEIGHT: u32 = 16;
 /// The distance from the top of a line of text to its baseline.
 const BASELINE: u32 = 12;
-/// The gap between two lanes.
+/// The vertical gap between two parts of the chart, such as two histograms.
 const GAP: u32 = 7;
-/// The height of a bracket or of a server's strip.
+/// The height of a strip, the horizontal bar that shows a server's states over time.
 const STRIP_HEIGHT: u32 = 12;
+/// The space above the first row of event labels.
+const TOP_MARGIN: u32 = 2;
+/// The distance from the top of an event's row to the centre of its symbol.
+const SYMBOL_OFFSET: u32 = 7;
+/// How far the grid lines reach below the time axis.
+const TICK_LENGTH: u32 = 4;
 
 /// The chart while it is drawn from top to bottom. It has two layers, because the lines of events
 /// go over the shapes and under the texts.
@@ -28,13 +34,14 @@ struct Canvas {
     y: u32,
 }
 
+/// Draws the whole chart. From top to bottom it has the labels of the events, the histograms of the
+/// writes, the brackets for periods such as the outage, the servers and the time axis.
+///
+/// Each event is drawn as a flag: a label at the top, with a vertical line down to the axis.
 pub(super) fn draw(picture: &Picture) -> Markup {
-    let mut canvas = Canvas {
-        y: 2 + u32::try_from(picture.flag_rows).unwrap_or(u32::MAX) * LINE_HEIGHT,
-        ..Canvas::default()
-    };
-    canvas.y += GAP;
-    let top = canvas.y;
+    // The rows at the top stay free for the flags, which are drawn last.
+    let top = flag_row_top(picture.flag_rows) + GAP;
+    let mut canvas = Canvas { y: top, ..Canvas::default() };
     for histogram in &picture.histograms {
         canvas.draw_histogram(histogram);
     }
@@ -50,7 +57,8 @@ pub(super) fn draw(picture: &Picture) -> Markup {
             title { "What happened over time" }
             desc { (plain(&picture.summary)) }
             @for tick in &picture.ticks {
-                line.grid x1=(percent(tick.at)) x2=(percent(tick.at)) y1=(top) y2=(bottom + 4) {}
+                line.grid x1=(percent(tick.at)) x2=(percent(tick.at))
+                    y1=(top) y2=(bottom + TICK_LENGTH) {}
             }
             @for shape in &canvas.shapes { (shape) }
             @for flag in &picture.flags { (flag_line(flag, bottom)) }
@@ -59,7 +67,8 @@ pub(super) fn draw(picture: &Picture) -> Markup {
             line.axis x1="0" x2="100%" y1=(bottom) y2=(bottom) {}
             @for tick in &picture.ticks {
                 @let anchor = tick_anchor(tick.at);
-                text.tick x=(percent(tick.at)) y=(bottom + 4 + BASELINE) text-anchor=(anchor) {
+                text.tick x=(percent(tick.at)) y=(bottom + TICK_LENGTH + BASELINE)
+                    text-anchor=(anchor) {
                     (tick.text)
                 }
             }
@@ -78,7 +87,8 @@ fn tick_anchor(at: f64) -> &'static str {
     }
 }
 
-/// The acknowledged writes alone, small enough for a line of text.
+/// Draws only the first histogram, that of the acknowledged writes, small enough for a line of
+/// text.
 pub(super) fn sparkline(picture: &Picture) -> Markup {
     let acknowledged = picture.histograms.first().filter(|histogram| !histogram.columns.is_empty());
     html! {
@@ -91,7 +101,7 @@ pub(super) fn sparkline(picture: &Picture) -> Markup {
     }
 }
 
-/// How a server's state is drawn, for the legend.
+/// Draws a sample of a server's state for the legend.
 pub(super) fn swatch(state: State) -> Markup {
     html! {
         svg.swatch width="26" height=(STRIP_HEIGHT) aria-hidden="true" {
@@ -105,12 +115,13 @@ pub(super) fn percent(share: f64) -> String {
     format!("{:.2}%", share * 100.0)
 }
 
-fn width_percent(part: XRange) -> String {
-    percent((part.until - part.from).max(0.0))
+fn width_percent(range: XRange) -> String {
+    percent((range.until - range.from).max(0.0))
 }
 
-/// Defines the fill patterns for all charts of a page. Their lines keep their angle at any chart
-/// width.
+/// Defines the striped fills for all charts of a page. Their stripes keep their angle at any chart
+/// width. They fill the bars of writes that were lost or had no answer (`unknown`), and the strips
+/// of a master that refuses writes or a replica that does not hear from its master (`unlinked`).
 pub(super) fn patterns() -> Markup {
     html! {
         svg.patterns width="0" height="0" aria-hidden="true" {
@@ -130,6 +141,7 @@ pub(super) fn patterns() -> Markup {
 }
 
 impl Canvas {
+    /// Draws a line of text, and moves `y` down past it.
     fn draw_label(&mut self, label: &ChartLabel, class: &str) {
         let (anchor, offset) =
             if label.is_right_aligned { ("end", -LABEL_GAP) } else { ("start", LABEL_GAP) };
@@ -156,6 +168,7 @@ impl Canvas {
         let height = if histogram.name == "acknowledged" { 40 } else { 14 };
         let top = self.y;
         let bottom = top + height;
+        // These two get the striped fill of the same name. The others are coloured by a CSS class.
         let (class, fill) = match histogram.name {
             "lost" | "unknown" => (None, Some(format!("url(#{})", histogram.name))),
             name => (Some(name), None),
@@ -168,14 +181,16 @@ impl Canvas {
                     path class=[class] d=(outline(&histogram.columns)) fill=[fill] {}
                 }
             }
-            @for part in &histogram.active_periods {
-                line.went-on x1=(percent(part.from)) x2=(percent(part.until))
+            // A baseline marks the periods in which clients were writing.
+            @for range in &histogram.active_periods {
+                line.went-on x1=(percent(range.from)) x2=(percent(range.until))
                     y1=(bottom) y2=(bottom) {}
             }
         });
         self.y = bottom + GAP;
     }
 
+    /// Draws a period as a labelled bracket. One that lasts beyond the chart ends in an arrowhead.
     fn draw_bracket(&mut self, measure: &MeasuredSpan) {
         self.draw_label(&measure.label, measure.name);
 
@@ -200,23 +215,29 @@ impl Canvas {
         self.y = bottom + GAP;
     }
 
+    /// Draws the name and the strip of each server. `two_masters` is the period in which two
+    /// servers took writes at once, and is drawn as a shaded box across all strips.
     fn draw_servers(&mut self, servers: &[Lane], two_masters: Option<&MeasuredSpan>) {
         if let Some(two_masters) = two_masters {
             self.draw_label(&two_masters.label, "two");
         }
         let top = self.y;
+
+        // The strips must be drawn over the shaded box, whose height is known only after they are
+        // laid out. So they are collected here and added last.
         let mut strips = Vec::new();
         for server in servers {
             self.draw_caption(&server.name);
             let y = self.y;
-            strips
-                .push(html! { @for (state, part) in &server.states { (strip(*state, *part, y)) } });
+            strips.push(
+                html! { @for (state, range) in &server.states { (strip(*state, *range, y)) } },
+            );
             self.y += STRIP_HEIGHT + GAP;
         }
         if let Some(two_masters) = two_masters {
             self.shapes.push(html! {
-                rect.both x=(percent(two_masters.range.from)) width=(width_percent(two_masters.range))
-                    y=(top) height=(self.y - top) {}
+                rect.both x=(percent(two_masters.range.from))
+                    width=(width_percent(two_masters.range)) y=(top) height=(self.y - top) {}
             });
         }
         self.shapes.append(&mut strips);
@@ -227,9 +248,10 @@ impl Canvas {
 fn outline(columns: &[f64]) -> String {
     let tops: Vec<u8> = columns.iter().copied().map(bar_top).collect();
 
+    // Start at the bottom left. `V` goes up or down to the top of a bar, and `h` goes right.
     let mut path = String::from("M0 100");
-    for run in tops.chunk_by(PartialEq::eq) {
-        let _ = write!(path, "V{}h{}", run[0], run.len());
+    for equal_tops in tops.chunk_by(PartialEq::eq) {
+        let _ = write!(path, "V{}h{}", equal_tops[0], equal_tops.len());
     }
     path.push_str("V100z");
     path
@@ -246,18 +268,19 @@ fn bar_top(fraction: f64) -> u8 {
 }
 
 /// Draws one state of a server. Height and fill distinguish the states; colour only helps.
-fn strip(state: State, part: XRange, y: u32) -> Markup {
-    let from = percent(part.from);
-    let span = width_percent(part);
+fn strip(state: State, range: XRange, y: u32) -> Markup {
+    let from = percent(range.from);
+    let strip_width = width_percent(range);
     html! {
         @match state {
-            State::Writable => rect.writable x=(from) width=(span) y=(y) height=(STRIP_HEIGHT) {},
-            State::Refusing => rect.framed x=(from) width=(span) y=(y) height=(STRIP_HEIGHT)
+            State::Writable => rect.writable x=(from) width=(strip_width) y=(y)
+                height=(STRIP_HEIGHT) {},
+            State::Refusing => rect.framed x=(from) width=(strip_width) y=(y) height=(STRIP_HEIGHT)
                 fill="url(#refusing)" {},
-            State::Replica => rect.replica x=(from) width=(span) y=(y + 4) height="4" {},
-            State::Unlinked => rect.framed x=(from) width=(span) y=(y + 3) height="6"
+            State::Replica => rect.replica x=(from) width=(strip_width) y=(y + 4) height="4" {},
+            State::Unlinked => rect.framed x=(from) width=(strip_width) y=(y + 3) height="6"
                 fill="url(#unlinked)" {},
-            State::Silent => line.silent x1=(from) x2=(percent(part.until))
+            State::Silent => line.silent x1=(from) x2=(percent(range.until))
                 y1=(y + STRIP_HEIGHT / 2) y2=(y + STRIP_HEIGHT / 2) {},
         }
     }
@@ -275,27 +298,33 @@ fn marker(kind: EventKind) -> (&'static str, &'static str) {
     }
 }
 
-fn flag_top(flag: &Flag) -> u32 {
-    2 + u32::try_from(flag.row).unwrap_or(u32::MAX) * LINE_HEIGHT
+/// Returns the y coordinate at which a row of event labels begins.
+fn flag_row_top(row: usize) -> u32 {
+    TOP_MARGIN + u32::try_from(row).unwrap_or(u32::MAX) * LINE_HEIGHT
+}
+
+/// Returns the y coordinate of a flag's symbol, where its line begins.
+fn symbol_y(flag: &Flag) -> u32 {
+    flag_row_top(flag.row) + SYMBOL_OFFSET
 }
 
 fn flag_line(flag: &Flag, bottom: u32) -> Markup {
     let (class, _symbol) = marker(flag.kind);
     let at = percent(flag.label.at);
     html! {
-        line class=(class) x1=(at) x2=(at) y1=(flag_top(flag) + 7) y2=(bottom) {}
+        line class=(class) x1=(at) x2=(at) y1=(symbol_y(flag)) y2=(bottom) {}
     }
 }
 
-/// Draws an event's marker and label at the top of its line.
+/// Draws an event's symbol and label at the top of its line.
 fn flag_label(flag: &Flag) -> Markup {
-    let (class, sign) = marker(flag.kind);
+    let (class, symbol) = marker(flag.kind);
     let (anchor, offset) =
         if flag.label.is_right_aligned { ("end", -LABEL_GAP) } else { ("start", LABEL_GAP) };
     html! {
-        svg class=(class) x=(percent(flag.label.at)) y=(flag_top(flag) + 7) width="1" height="1"
+        svg class=(class) x=(percent(flag.label.at)) y=(symbol_y(flag)) width="1" height="1"
             overflow="visible" {
-            path d=(sign) {}
+            path d=(symbol) {}
             text x=(offset) y="4.5" text-anchor=(anchor) { (plain(&flag.label.text)) }
         }
     }

@@ -2,8 +2,11 @@
 //! need not log anything.
 //!
 //! A target is the environment that runs the manifests, and a verb is one of its methods. The
-//! wrapper also refuses the verbs that the scenario's [`Manner`] forbids. That is its access level:
-//! it only reads, changes its own deployment, or disturbs the whole cluster.
+//! evidence is a scenario's folder of records, and its timeline has one JSON line for each call.
+//!
+//! The wrapper also enforces the scenario's access level, its [`Manner`]: a scenario only reads
+//! (`Looks`), changes its own deployment (`Changes`), or affects the whole cluster (`Disturbs`).
+//! `self.manner.may(verb, level)` fails if the scenario's level is lower than `level`.
 //!
 //! Waiting steps poll many times a second. A poll with the same result as the previous one is
 //! counted instead of being written again.
@@ -39,7 +42,8 @@ const MAX_OUTPUT_BYTES: usize = 4096;
 /// Changes objects before they are applied.
 type Prepare = Box<dyn Fn(&[Object]) -> Vec<Object> + Send + Sync>;
 
-/// A log stream that teaches the redactor the secrets in each complete line.
+/// A log stream that passes each complete line to the redactor. The redactor looks for passwords in
+/// it, and hides them in all later output.
 struct SecretScanningLog {
     log: Pin<Box<dyn AsyncRead + Send>>,
     evidence: Evidence,
@@ -59,12 +63,15 @@ impl AsyncRead for SecretScanningLog {
         self.pending.extend_from_slice(new);
 
         // An empty read is the end of the log, which completes its last line.
-        let unfinished_bytes =
-            if new.is_empty() { Some(0) } else { new.iter().rev().position(|byte| *byte == b'\n') };
-        if let Some(unfinished_bytes) = unfinished_bytes {
-            let complete = self.pending.len() - unfinished_bytes;
-            self.evidence.redactor().learn_from_output(&self.pending[..complete]);
-            self.pending.drain(..complete);
+        let complete_len = if new.is_empty() {
+            Some(self.pending.len())
+        } else {
+            let bytes_after_last_newline = new.iter().rev().position(|byte| *byte == b'\n');
+            bytes_after_last_newline.map(|count| self.pending.len() - count)
+        };
+        if let Some(complete_len) = complete_len {
+            self.evidence.redactor().learn_from_output(&self.pending[..complete_len]);
+            self.pending.drain(..complete_len);
         }
         Poll::Ready(Ok(()))
     }
@@ -107,7 +114,7 @@ impl<T: Target + ?Sized> Recorded<T> {
         &self,
         verb: &str,
         subject: Value,
-        began: Instant,
+        start: Instant,
         result: &Result<V, E>,
         describe_answer: impl Fn(&V) -> Value,
     ) {
@@ -129,12 +136,13 @@ impl<T: Target + ?Sized> Recorded<T> {
         last_polls.insert(key, (observed, 0));
         drop(last_polls);
 
+        // The result has changed. Its entry also says how often the old one was repeated.
         let subject = if repeats == 0 {
             subject
         } else {
             json!({"of": subject, "looks_that_saw_the_same_before": repeats})
         };
-        self.record_call(verb, subject, began, result, describe_answer);
+        self.record_call(verb, subject, start, result, describe_answer);
     }
 
     /// Records a finished call. `subject` says what the call was about, and `describe_answer`
@@ -143,11 +151,12 @@ impl<T: Target + ?Sized> Recorded<T> {
         &self,
         verb: &str,
         subject: Value,
-        began: Instant,
+        start: Instant,
         result: &Result<V, E>,
         describe_answer: impl FnOnce(&V) -> Value,
     ) {
-        let took_ms = (began.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
+        // The time is rounded to a tenth of a millisecond.
+        let took_ms = (start.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
         let mut call = json!({"verb": verb, "took_ms": took_ms});
         call["of"] = subject;
         match result {
@@ -170,11 +179,14 @@ fn error_with_causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// The start of a command's output. Secrets are taken out first, because the cut could split one.
+/// Returns the start of a command's output for the timeline.
+///
+/// A cut could split a password, whose first half would then not be recognised. So a larger part is
+/// redacted first, and is only then cut to [`MAX_OUTPUT_BYTES`].
 fn output_excerpt(redactor: &Redactor, bytes: &[u8]) -> Value {
-    let start = &bytes[..bytes.len().min(4 * MAX_OUTPUT_BYTES)];
-    redactor.learn_from_output(start);
-    let redacted = redactor.bytes(start);
+    let larger_part = &bytes[..bytes.len().min(4 * MAX_OUTPUT_BYTES)];
+    redactor.learn_from_output(larger_part);
+    let redacted = redactor.bytes(larger_part);
     let text =
         String::from_utf8_lossy(&redacted[..redacted.len().min(MAX_OUTPUT_BYTES)]).into_owned();
     if bytes.len().max(redacted.len()) > MAX_OUTPUT_BYTES {
@@ -209,24 +221,25 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     }
 
     async fn capability(&self, capability: Capability) -> Result<(), TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         if capability == Capability::NodeFaults {
             self.manner.may("a fault of a node", Manner::Disturbs)?;
         }
         let subject = capability.to_string().into();
         let result = self.inner.capability(capability).await;
-        self.record_poll("capability", subject, began, &result, no_answer);
+        self.record_poll("capability", subject, start, &result, no_answer);
         result
     }
 
     async fn apply(&self, objects: &[Object]) -> Result<Applied, TargetError> {
         let objects = &(self.prepare)(objects);
         let list: Vec<Value> = objects.iter().map(|object| object.json.clone()).collect();
+        // The redactor must learn the secrets in the objects before they are saved to a file.
         self.evidence.redactor().objects(&list);
         self.evidence.objects("objects.json", list);
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.apply(objects).await;
-        self.record_call("apply", json!({"objects": objects.len()}), began, &result, |applied| {
+        self.record_call("apply", json!({"objects": objects.len()}), start, &result, |applied| {
             let without_program: Vec<String> = applied
                 .without_program
                 .iter()
@@ -240,22 +253,22 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     }
 
     async fn get(&self, key: &ObjectKey) -> Result<Option<Value>, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.get(key).await;
         // Waiting steps poll objects many times a second, and are interested in their status.
-        self.record_poll("get", key.to_string().into(), began, &result, |object| {
+        self.record_poll("get", key.to_string().into(), start, &result, |object| {
             object.as_ref().map_or(Value::Null, |object| object["status"].clone())
         });
         result
     }
 
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.list(kind, namespace).await;
         self.record_poll(
             "list",
             json!({"kind": kind, "namespace": namespace}),
-            began,
+            start,
             &result,
             |objects| objects.iter().map(|object| object["metadata"]["name"].clone()).collect(),
         );
@@ -268,19 +281,19 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     async fn delete(&self, key: &ObjectKey, grace: Option<Duration>) -> Result<(), TargetError> {
         self.manner.may("delete", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.delete(key, grace).await;
         let grace_seconds = grace.map(|grace| grace.as_secs_f64());
         let subject = json!({"object": key.to_string(), "grace_seconds": grace_seconds});
-        self.record_call("delete", subject, began, &result, no_answer);
+        self.record_call("delete", subject, start, &result, no_answer);
         result
     }
 
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError> {
         self.manner.may("evict", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.evict(pod).await;
-        self.record_call("evict", pod.to_string().into(), began, &result, no_answer);
+        self.record_call("evict", pod.to_string().into(), start, &result, no_answer);
         result
     }
 
@@ -291,7 +304,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let needed = if is_cluster_wide { Manner::Disturbs } else { Manner::Changes };
         self.manner.may("patch", needed)?;
 
-        let began = Instant::now();
+        let start = Instant::now();
+        // The patch may set new passwords, which the redactor must learn before it is recorded. A
+        // patch need not name its kind, so the redactor also gets its data together with the kind.
+        // Otherwise it would not know that the data is that of a Secret.
         let as_object =
             json!({"kind": key.kind, "data": patch["data"], "stringData": patch["stringData"]});
         self.evidence.secrets_of(&json!([patch, as_object]));
@@ -299,7 +315,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.record_call(
             "patch",
             json!({"object": key.to_string(), "patch": patch}),
-            began,
+            start,
             &result,
             no_answer,
         );
@@ -312,12 +328,12 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         command: &[&str],
         stdin: &[u8],
     ) -> Result<ExecOutput, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let redactor = self.evidence.redactor();
         redactor.learn_from_output(command.join(" ").as_bytes());
         let result = self.inner.exec(container, command, stdin).await;
         let subject = json!({"container": container_path(container), "command": command, "stdin_bytes": stdin.len()});
-        self.record_call("exec", subject, began, &result, |output| {
+        self.record_call("exec", subject, start, &result, |output| {
             let stdout = output_excerpt(redactor, &output.stdout);
             let stderr = output_excerpt(redactor, &output.stderr);
             json!({"code": output.code, "stdout": stdout, "stderr": stderr})
@@ -330,30 +346,29 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         container: &ContainerRef,
         command: &[&str],
     ) -> Result<Attached, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.attach(container, command).await;
-        // `Attached` has no Debug, and its streams are recorded by the ledger, which tracks the
-        // writes of the test client.
-        let outcome = result.as_ref().map(|_| ()).map_err(|error| Logged(error_with_causes(error)));
+        // The streams are not recorded here. The ledger, which tracks the writes of the test
+        // client, records them.
         self.record_call(
             "attach",
             json!({"container": container_path(container), "command": command}),
-            began,
-            &outcome,
+            start,
+            &result,
             no_answer,
         );
         result
     }
 
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self
             .inner
             .logs(container, previous)
             .await
             .inspect(|log| self.evidence.redactor().learn_from_output(log));
         let subject = json!({"container": container_path(container), "previous": previous});
-        self.record_poll("logs", subject, began, &result, |bytes| json!({"bytes": bytes.len()}));
+        self.record_poll("logs", subject, start, &result, |bytes| json!({"bytes": bytes.len()}));
         result
     }
 
@@ -361,10 +376,9 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         &self,
         container: &ContainerRef,
     ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.follow_logs(container).await;
-        let outcome = result.as_ref().map(|_| ()).map_err(|error| Logged(error_with_causes(error)));
-        self.record_call("follow_logs", container_path(container), began, &outcome, no_answer);
+        self.record_call("follow_logs", container_path(container), start, &result, no_answer);
         Ok(Box::pin(SecretScanningLog {
             log: result?,
             evidence: self.evidence.clone(),
@@ -373,20 +387,20 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     }
 
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.process(container).await;
-        self.record_poll("process", container_path(container), began, &result, describe_process);
+        self.record_poll("process", container_path(container), start, &result, describe_process);
         result
     }
 
     async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError> {
         self.manner.may("kill", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.kill(container, how).await;
         self.record_call(
             "kill",
             json!({"container": container_path(container), "how": format!("{how:?}")}),
-            began,
+            start,
             &result,
             no_answer,
         );
@@ -395,12 +409,12 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     async fn order(&self, container: &ContainerRef, order: Order) -> Result<(), TargetError> {
         self.manner.may("stop or start", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.order(container, order).await;
         self.record_call(
             "order",
             json!({"container": container_path(container), "order": format!("{order:?}")}),
-            began,
+            start,
             &result,
             no_answer,
         );
@@ -409,16 +423,16 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
         self.manner.may("freeze", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.freeze(container).await;
-        self.record_call("freeze", container_path(container), began, &result, no_answer);
+        self.record_call("freeze", container_path(container), start, &result, no_answer);
         result
     }
 
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.is_frozen(container).await;
-        self.record_poll("is_frozen", container_path(container), began, &result, |frozen| {
+        self.record_poll("is_frozen", container_path(container), start, &result, |frozen| {
             (*frozen).into()
         });
         result
@@ -426,30 +440,30 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError> {
         self.manner.may("thaw", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.thaw(container).await;
-        self.record_call("thaw", container_path(container), began, &result, no_answer);
+        self.record_call("thaw", container_path(container), start, &result, no_answer);
         result
     }
 
     async fn cut(&self, links: &[Link], lost: Loss) -> Result<(), TargetError> {
         self.manner.may("cut", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.cut(links, lost).await;
         let names: Vec<String> = links.iter().map(Link::to_string).collect();
         let subject = json!({ "links": names, "lost": lost.to_string() });
-        self.record_call("cut", subject, began, &result, no_answer);
+        self.record_call("cut", subject, start, &result, no_answer);
         result
     }
 
     async fn heal(&self, links: &[Link]) -> Result<(), TargetError> {
         self.manner.may("heal", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.heal(links).await;
         self.record_call(
             "heal",
             links.iter().map(Link::to_string).collect(),
-            began,
+            start,
             &result,
             no_answer,
         );
@@ -458,32 +472,32 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
         self.manner.may("stop_node", Manner::Disturbs)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.stop_node(node).await;
-        self.record_call("stop_node", node.into(), began, &result, no_answer);
+        self.record_call("stop_node", node.into(), start, &result, no_answer);
         result
     }
 
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
         self.manner.may("start_node", Manner::Disturbs)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.start_node(node).await;
-        self.record_call("start_node", node.into(), began, &result, no_answer);
+        self.record_call("start_node", node.into(), start, &result, no_answer);
         result
     }
 
     async fn restart_everything(&self) -> Result<(), TargetError> {
         self.manner.may("restart_everything", Manner::Disturbs)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.restart_everything().await;
-        self.record_call("restart_everything", Value::Null, began, &result, no_answer);
+        self.record_call("restart_everything", Value::Null, start, &result, no_answer);
         result
     }
 
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.client(namespace).await;
-        self.record_call("client", namespace.into(), began, &result, container_path);
+        self.record_call("client", namespace.into(), start, &result, container_path);
         result
     }
 
@@ -492,9 +506,9 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         container: &ContainerRef,
         labels: &Value,
     ) -> Result<(), TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.client_with_labels(container, labels).await;
-        self.record_call("client", container.namespace.as_str().into(), began, &result, |()| {
+        self.record_call("client", container.namespace.as_str().into(), start, &result, |()| {
             container_path(container)
         });
         result
@@ -514,9 +528,9 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
 
     async fn new_volumes_belong_to_root(&self) -> Result<(), TargetError> {
         self.manner.may("new_volumes_belong_to_root", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.new_volumes_belong_to_root().await;
-        self.record_call("new_volumes_belong_to_root", Value::Null, began, &result, no_answer);
+        self.record_call("new_volumes_belong_to_root", Value::Null, start, &result, no_answer);
         result
     }
 
@@ -533,25 +547,25 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     }
 
     async fn room(&self) -> Result<u64, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.room().await;
-        self.record_call("room", Value::Null, began, &result, |bytes| json!(bytes));
+        self.record_call("room", Value::Null, start, &result, |bytes| json!(bytes));
         result
     }
 
     async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
         self.manner.may("enforce_memory_limits", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.enforce_memory_limits().await;
-        self.record_call("enforce_memory_limits", Value::Null, began, &result, no_answer);
+        self.record_call("enforce_memory_limits", Value::Null, start, &result, no_answer);
         result
     }
 
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
         self.manner.may("make_volumes_resizable", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.make_volumes_resizable().await;
-        self.record_call("make_volumes_resizable", Value::Null, began, &result, no_answer);
+        self.record_call("make_volumes_resizable", Value::Null, start, &result, no_answer);
         result
     }
 
@@ -560,12 +574,12 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         container: &ContainerRef,
         directory: &str,
     ) -> Result<Box<dyn Volume>, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.volume(container, directory).await;
         self.record_call(
             "volume",
             json!([container.to_string(), directory]),
-            began,
+            start,
             &result,
             |_| Value::Null,
         );
@@ -578,12 +592,12 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         directory: &str,
     ) -> Result<watch::Receiver<Disk>, TargetError> {
         self.manner.may("watch_disk", Manner::Changes)?;
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.watch_disk(container, directory).await;
         self.record_call(
             "watch_disk",
             json!([container.to_string(), directory]),
-            began,
+            start,
             &result,
             |_| Value::Null,
         );
@@ -591,26 +605,21 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     }
 
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.shell(container).await;
-        self.record_call("shell", container_path(container), began, &result, |command| {
+        self.record_call("shell", container_path(container), start, &result, |command| {
             command.as_str().into()
         });
         result
     }
 
     async fn down(&self) -> Result<(), TargetError> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = self.inner.down().await;
-        self.record_call("down", Value::Null, began, &result, no_answer);
+        self.record_call("down", Value::Null, start, &result, no_answer);
         result
     }
 }
-
-/// The text of an error, for recording a call whose own result goes to the caller.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Logged(String);
 
 #[cfg(test)]
 mod tests;
