@@ -63,8 +63,8 @@ fn is_from_template(claim: &str, template: &Value, stateful_set: &Object) -> boo
     claim.strip_prefix(&prefix).is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
 }
 
-/// Whether a volume is a claim or a claim template whose names suggest no other content than data,
-/// such as logs or backups.
+/// Whether a volume is a claim or a claim template that may be meant for data. It is not if a word
+/// such as `logs` or `backup` is in the claim's name or the volume's.
 fn may_be_data_claim(volume_name: &str, volume: &Value) -> bool {
     let claim_name = volume["persistentVolumeClaim"]["claimName"].as_str();
     let template_name = volume["metadata"]["name"].as_str();
@@ -95,16 +95,20 @@ impl ManifestFacts<'_> {
             claim_words.iter().copied().filter(|word| !products::is_redis(word)).collect();
 
         let mentions_redis = owner_words.len() < claim_words.len();
-        // A claim such as `shop-data` must match the workload exactly, and no other container may
-        // be meant.
+        // A name without "redis", such as `shop-data`, fits only the workload `shop`. That pod must
+        // have no other container, because the claim could be meant for that one.
         if !mentions_redis {
             return !owner_words.is_empty()
                 && owner_words == workload_words
                 && self.is_only_container_of_pod(server);
         }
+
+        // `shop-redis-data` fits the workload `shop-redis`.
         if claim_words == workload_words {
             return true;
         }
+
+        // A less exact name, such as `redis-data`, fits too if no other Redis can be meant.
         owner_words.is_subset(&workload_words) && self.is_only_redis_of_namespace(server)
     }
 
@@ -120,8 +124,9 @@ impl ManifestFacts<'_> {
         all_redis.filter(|redis| redis.server.id.workload.namespace == *namespace).count() == 1
     }
 
-    /// Returns the claim that nothing uses, that is named for this server, and whose labels name no
-    /// other application. `None` unless there is exactly one.
+    /// Returns the claim that was evidently meant for this server, although no pod declares it. It
+    /// is named for the server, and its labels name no other application. `None` unless there is
+    /// exactly one.
     pub(super) fn intended_claim(&self, server: &Server) -> Option<&Object> {
         let pod_labels = self.workload(server)?.labels();
         let claims = self.objects.of_kind(CLAIM_KIND, &server.id.workload.namespace);
@@ -138,6 +143,8 @@ impl ManifestFacts<'_> {
         self.objects.get(&claim.key())
     }
 
+    /// Whether the claim has a label such as `app: postgres`, which fits neither the labels of the
+    /// server's pod nor the server's name.
     fn is_labelled_for_another_app(
         &self,
         server: &Server,
@@ -154,8 +161,9 @@ impl ManifestFacts<'_> {
         false
     }
 
-    /// Returns the volume name and the line of a claim in the server's pod that no container
-    /// mounts, and that is named for no other purpose.
+    /// Finds a claim that the server's pod declares as a volume, but that no container mounts.
+    /// Returns the volume's name and line. A claim that is named for another purpose, such as logs,
+    /// does not count.
     pub(super) fn unmounted_claim(&self, server: &Server) -> Option<(&str, Place)> {
         let workload = self.workload(server)?;
         for (name, pointer, volume) in workload.unmounted_volumes() {
@@ -228,6 +236,7 @@ impl ManifestFacts<'_> {
 
         let (_, volume) = workload.volume(volume_name)?;
         let claim = volume["persistentVolumeClaim"]["claimName"].as_str()?;
+        // If the claim has only one user, that is the server's own workload.
         let is_own = self.is_named_for(server, claim) || self.count_claim_users(server, claim) == 1;
         is_own.then_some(claim)
     }

@@ -210,7 +210,8 @@ pub(super) fn drafts(
     let mut failures = Vec::new();
     let mut plugin_policy_drafts = Vec::new();
     for (index, connection) in facts.usage.connections.iter().enumerate() {
-        // A connection with an end that an upgrade has not restarted is left to `not_restarted`.
+        // A connection is outdated if an upgrade has not restarted the client or Redis, which then
+        // still has its old settings. The module `not_restarted` reports that.
         if connection.outdated.is_some() || has_unreadable_port(facts, connection) {
             continue;
         }
@@ -247,7 +248,8 @@ fn draft_from_run(
         observation.connections.iter().filter(|attempt| attempt.connection == index).collect();
 
     let mut draft = match attempts.iter().find(|attempt| attempt.result.fails()) {
-        // The manifests show that the connection fails, so it was not tried.
+        // `Faulty` is no real attempt: the run skipped a connection that the manifests show to
+        // fail.
         Some(attempt) if attempt.result == ConnectionOutcome::Faulty => {
             predicted_failure(connection)?
         }
@@ -271,12 +273,14 @@ fn prediction_stands(
         return false;
     }
 
-    // A working attempt does not refute this fault: the master may be the same pod again.
+    // A client that writes to `redis-0` fails once that pod is a replica. A working attempt does
+    // not refute this, because `redis-0` may have become the master again after the event.
     if connection.fault.as_ref().is_some_and(|fault| fault.kind == ConnectionFaultKind::Replica) {
         return true;
     }
 
-    // An unhealthy deployment has a finding of its own.
+    // If the run never tried the connection, the prediction is all that is known. It is left out
+    // if the deployment was unhealthy, because that has a finding of its own.
     let was_healthy = observation.before.problems.is_empty();
     was_healthy && attempts.iter().all(|attempt| attempt.result == ConnectionOutcome::NotTried)
 }
@@ -294,8 +298,9 @@ fn has_unreadable_port(facts: &ManifestFacts<'_>, connection: &AppConnection) ->
         && facts.objects.get(&dial.service).is_some_and(|service| !service.misfits().is_empty())
 }
 
-/// Returns a draft if a network plugin's own policy may block the connection. A run says nothing
-/// about such a connection, because it does not enforce that policy.
+/// Returns a draft if a network plugin's own kind of policy, such as a CiliumNetworkPolicy, may
+/// block the connection. A run says nothing about such a connection, because it does not enforce
+/// that policy.
 fn plugin_policy_draft(
     connection: &AppConnection,
     observation: Option<&EventObservation>,
@@ -357,6 +362,7 @@ fn fix_for_port(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option
 
     let leads_to_port = server.services.iter().any(|service| service.key == dial.service);
     let selects_server = dial.server == server.id.workload;
+    // `port 0` turns off the plain-text port, so there is no port to advise.
     if leads_to_port || !selects_server || server.port == 0 {
         return None;
     }
@@ -366,7 +372,8 @@ fn fix_for_port(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option
 fn fix_for_host(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option<String> {
     let fault = connection.fault.as_ref()?;
 
-    // Any other host may be that of a Redis which other files deploy.
+    // Advise the host of this Redis only if the client evidently means it: the files prove the
+    // fault, or the host is `localhost`. Any other host may be a Redis that other files deploy.
     let means_this_redis = fault.source == FactSource::Written
         || connection.address.split(':').next().is_some_and(is_loopback);
     if means_this_redis && let Some(host) = host_of_only_redis(facts, connection) {
@@ -410,7 +417,7 @@ fn host_of_only_redis(facts: &ManifestFacts<'_>, connection: &AppConnection) -> 
         return Some(format!("{name}.{namespace}"));
     }
 
-    // The client's host may be right, and the Service wrong.
+    // If the client already uses this name, the Service is wrong, and the advice would be useless.
     if connection.address.split(['.', ':']).next() == Some(name.as_str()) {
         return None;
     }
@@ -429,6 +436,7 @@ fn predicted_failure(connection: &AppConnection) -> Option<FindingDraft> {
     let why = format!("{}{when}: {why}", opening_clause(connection, verb));
 
     let explanation = Explanation { why, ..Explanation::default() }.at(place.clone()).predicted();
+    // Only a connection that fails from the start is a failure. The other faults are risks.
     let explanation = match kind {
         ConnectionFaultKind::SwitchedOff => explanation.with_fact_source(source.clone()),
         _ if kind.needs_restart_or_failover() => explanation,
@@ -449,13 +457,14 @@ fn observed_failure(
     }
 
     let has_user = matches!(dial.login, ClientLogin::Given { user: Some(_), .. });
-    let has_worked = has_ever_worked(connection, dial, attempt, observation);
-    let observed = ObservedFault::from_attempt(attempt, has_user && has_worked);
+    let has_worked_as_this_user = has_ever_worked(connection, dial, attempt, observation);
+    let observed = ObservedFault::from_attempt(attempt, has_user && has_worked_as_this_user);
     let predicted = connection.fault.as_ref();
     let known_cause = predicted.filter(|fault| observed.is_explained_by(fault));
 
-    // The attempt rests on guesses, and failed before it came to the fault that the files prove.
-    // Report that fault.
+    // The attempt may fail on a guess before it comes to a fault that the files prove. For example,
+    // Redis refuses a password that was only inferred, while the URL names a database that does
+    // not exist. Report the proven fault then.
     if known_cause.is_none()
         && !attempt.after_event
         && predicted.is_some_and(|fault| connection.sources.prove(fault))
@@ -463,14 +472,17 @@ fn observed_failure(
         return predicted_failure(connection);
     }
 
-    // If an upgrade gives a working client another user, it is no guess that the client sends that
-    // user.
-    let has_new_user = has_user && !has_worked && !connection.old_logins.is_empty();
+    // A predicted cause is only as certain as its source in the manifests. A refused login after
+    // an upgrade is the exception: if the upgrade gives a working client another user, it is no
+    // guess that the client sends that user.
+    let worked_before_upgrade = !connection.old_logins.is_empty();
+    let has_new_user = has_user && !has_worked_as_this_user && worked_before_upgrade;
     let source = match known_cause {
-        Some(fault) if !has_new_user || fault.kind != ConnectionFaultKind::Login => {
-            fault.source.clone()
+        Some(fault) if has_new_user && fault.kind == ConnectionFaultKind::Login => {
+            attempt_source(attempt)
         }
-        _ => attempt_source(attempt),
+        Some(fault) => fault.source.clone(),
+        None => attempt_source(attempt),
     };
 
     let (kind, cause, place) = match known_cause {
@@ -550,8 +562,11 @@ impl ObservedFault {
         Self { kind, why }
     }
 
-    /// Whether the fault in the manifests is the cause of what the run saw. It is not if it only
-    /// predicts something for later.
+    /// Whether the fault in the manifests is the cause of what the run saw.
+    ///
+    /// A fault before the login, such as a wrong port, explains any failure. A later one must be of
+    /// the kind that the run saw. A `Replica` fault never counts, because it only predicts what
+    /// will happen at a failover.
     fn is_explained_by(&self, fault: &ConnectionFault) -> bool {
         // The kinds are ordered as a connecting client runs into them.
         let strikes_before_login = fault.kind < ConnectionFaultKind::Login;
@@ -562,6 +577,7 @@ impl ObservedFault {
 
 /// Whether the rule `service-selects-replicas` already reports that the Service leads to a replica.
 fn is_reported_for_service(dial: &Dial, observation: &EventObservation) -> bool {
+    // A sample records the run's test writes through a Service. `read_only` counts the refusals.
     let service = &dial.service.name;
     let has_read_only_sample = observation
         .services
@@ -572,6 +588,8 @@ fn is_reported_for_service(dial: &Dial, observation: &EventObservation) -> bool 
         return true;
     }
 
+    // The run's own clients are stranded if they did not switch to the new master. That rule
+    // covers the application too if it uses the same Service as they do.
     let clients_missed_failover = observation.faults.iter().any(|fault| fault.stranded.is_some());
     dial.via == Via::Service
         && clients_missed_failover
@@ -590,6 +608,7 @@ fn connection_draft(
     kind: Option<ConnectionFaultKind>,
     mut explanation: Explanation,
 ) -> FindingDraft {
+    // `Explanation::quote` also copies the error to the evidence. Only the quote is kept here.
     explanation.evidence.clear();
     explanation.subject = connection.workload.to_string();
     explanation.sources.extend(connection.sources.relevant_to(kind).cloned());

@@ -4,9 +4,11 @@
 //! without a master. Only the *root* symptom gets a finding, and its *effects* become evidence.
 //!
 //! The event is the disruption that a run injects. A view is the state of the deployment at one
-//! moment, and a member is one Redis or Sentinel container in it. The kinds of problems are ordered
-//! with the most basic first, so `kind <= Kind::NotReady` means that a pod is missing or does not
-//! serve.
+//! moment, and a member is one Redis or Sentinel container in it.
+//!
+//! Some symptoms are *health problems*, such as a pod that is not ready, and `problem()` returns
+//! them. The others are *outcomes* of the event, such as lost writes or a failover that did not
+//! happen.
 
 use crate::{
     rules::{
@@ -36,6 +38,7 @@ const ROLE_PROBLEMS: [Kind; 6] = [
 /// it.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum SymptomRank {
+    /// The server crash-loops, is in protected mode, or has no node.
     CannotRun,
     NotAnswering,
     MissingPod,
@@ -44,8 +47,10 @@ pub(super) enum SymptomRank {
     NoLinkToMaster,
     RefusesWrites,
     AnswersButNotReady,
+    /// A StatefulSet has not created the pod, because an earlier one is not ready.
     WaitsForEarlierPod,
     Other,
+    /// A limit in the manifests, such as the size of a claim, is too tight for a full data set.
     Limit,
 }
 
@@ -69,20 +74,22 @@ pub(super) fn sort_key(context: &SymptomContext<'_>) -> (bool, SymptomRank) {
         None if matches!(context.symptom.kind, SymptomKind::Limit(_)) => SymptomRank::Limit,
         _ => SymptomRank::Other,
     };
-    (!context.is_before_event(), rank)
+    let is_after_event = !context.is_before_event();
+    (is_after_event, rank)
 }
 
-/// Whether `effect` follows from `root`, which sorts earlier. `rule` is the rule that confirms a
-/// cause of `effect` if that symptom is taken alone.
+/// Whether `effect` follows from `root`, which sorts earlier. `own_rule` is the rule that would
+/// explain `effect` as a symptom of its own, if there is one.
 pub(super) fn follows(
     effect: &SymptomContext<'_>,
     root: &SymptomContext<'_>,
-    rule: Option<&CauseRule>,
+    own_rule: Option<&CauseRule>,
 ) -> bool {
     let Some(root_problem) = root.problem() else {
+        // Only one outcome explains another symptom: without a promotion there is no master.
         return root.is_not_promoted() && effect.has_problem(&[Kind::NoMaster]);
     };
-    if sentinels_act_alone(root) && follows_from_rival_failovers(effect, rule) {
+    if sentinels_act_alone(root) && follows_from_rival_failovers(effect, own_rule) {
         return true;
     }
 
@@ -113,9 +120,14 @@ fn outcome_follows(
         SymptomKind::LostInFlight { two_masters, .. } => {
             two_masters && root_problem.kind == Kind::SeveralMasters
         }
-        SymptomKind::StuckRollout => root_problem.kind <= Kind::NotReady,
+        SymptomKind::StuckRollout => is_missing_or_not_serving(root_problem),
         _ => false,
     }
+}
+
+/// Whether the problem is a pod that is missing or does not serve. Those kinds sort first.
+fn is_missing_or_not_serving(problem: &HealthProblem) -> bool {
+    problem.kind <= Kind::NotReady
 }
 
 /// Whether the effect's health `problem` follows from `root_problem`.
@@ -132,7 +144,8 @@ fn problem_follows(
     let same_workload = root_problem.workload == problem.workload;
     let same_pod = root_problem.pod == problem.pod;
 
-    // A pod that is not ready has no DNS name, so the other servers cannot find it.
+    // If a sidecar such as the exporter crashes, Redis still answers, but its pod is not ready. The
+    // pod then has no DNS name, so the other servers cannot find it.
     let sidecar_hides_pod = root_problem.kind == Kind::Crash
         && root
             .affected_member()
@@ -142,19 +155,22 @@ fn problem_follows(
         || master_down
         || root.has_problem(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit]);
 
+    // A broken Sentinel keeps its pod from being ready, so the StatefulSet creates no replica.
     let sentinel_delays_redis = sentinel_down && waits_for_a_pod(root) && same_workload;
     let lacks_replica =
         redis_down || sentinel_delays_redis || root_problem.kind == Kind::ReplicaNotSynced;
-    let lacks_redis = no_single_master || lacks_replica;
+    let lacks_master_or_replica = no_single_master || lacks_replica;
 
+    // Each arm says which root problems explain an effect of that kind.
     match problem.kind {
+        // These always have a cause of their own.
         Kind::Crash
         | Kind::Protected
         | Kind::Unschedulable
         | Kind::SeveralMasters
         | Kind::SentinelTilt => false,
         Kind::MissingPod => {
-            same_workload && root_problem.kind <= Kind::NotReady && waits_for_a_pod(effect)
+            same_workload && is_missing_or_not_serving(root_problem) && waits_for_a_pod(effect)
         }
         Kind::NotReady => same_pod,
         Kind::NoMaster | Kind::ClusterSplit => redis_down,
@@ -163,17 +179,22 @@ fn problem_follows(
             no_single_master || (same_pod && cannot_reach_monitored_master(root))
         }
         Kind::RefusesWrites => {
-            lacks_redis
+            lacks_master_or_replica
                 && (effect.write_error_with_code("NOREPLICAS").is_some()
                     || effect.write_error_with_code("CLUSTERDOWN").is_some())
         }
         Kind::SentinelWithoutPeers => {
-            lacks_redis || sentinel_down || root_problem.kind == Kind::SentinelWithoutMaster
+            lacks_master_or_replica
+                || sentinel_down
+                || root_problem.kind == Kind::SentinelWithoutMaster
         }
         Kind::ClientsFail => {
-            effect.write_error_with_code("READONLY").is_none()
-                && (root_problem.kind <= Kind::ClusterSplit
-                    || root_problem.kind == Kind::SentinelWithoutMaster)
+            // `READONLY` shows that the clients' address leads to a replica, a cause of its own.
+            let reaches_replica = effect.write_error_with_code("READONLY").is_some();
+            // The kinds up to `ClusterSplit` are the problems of pods and of masters.
+            let has_no_usable_master = root_problem.kind <= Kind::ClusterSplit
+                || root_problem.kind == Kind::SentinelWithoutMaster;
+            !reaches_replica && has_no_usable_master
         }
     }
 }
@@ -207,6 +228,7 @@ fn cannot_reach_monitored_master(replica: &SymptomContext<'_>) -> bool {
         .monitors()
         .filter(|(sentinel, _)| sentinel.pod == member.pod)
         .any(|(_, monitor)| unreachable_master == Some(&monitor.host));
+    // A refused login shows that the replica did reach its master.
     is_monitored
         && last_replication_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
 }
@@ -233,27 +255,33 @@ fn can_fail_over_alone(monitor: &MonitoredMaster) -> bool {
     monitor.quorum == 1 && monitor.other_sentinels == 0 && !monitor.reachable_replicas.is_empty()
 }
 
-/// Whether failovers that contradict each other explain the symptom. `rule` is the rule that
-/// confirms a cause if the symptom is taken alone.
-fn follows_from_rival_failovers(effect: &SymptomContext<'_>, rule: Option<&CauseRule>) -> bool {
-    // At an upgrade, the Sentinels were those of the old manifests.
+/// Whether failovers that contradict each other explain the symptom. That can happen if each
+/// Sentinel promotes a replica on its own. `own_rule` is the rule that would explain the symptom
+/// otherwise.
+fn follows_from_rival_failovers(effect: &SymptomContext<'_>, own_rule: Option<&CauseRule>) -> bool {
+    // In an upgrade, the Sentinels before the event were those of the old manifests. They do not
+    // explain what happens with the new ones.
     if effect.observation.is_upgrade() {
         return false;
     }
 
     let view = effect.view();
-    let has_wrong_roles = match effect.symptom.kind {
+    let shows_wrong_roles = match effect.symptom.kind {
         SymptomKind::NotRecovered(_) if effect.has_problem(&ROLE_PROBLEMS) => {
             view.masters().count() != 1
                 || view.monitors().any(|(_, monitor)| view.reports_replica_as_master(monitor))
         }
         SymptomKind::LostInFlight { two_masters, .. } => two_masters,
+        // Rival failovers can lose earlier writes, but such a loss says nothing about the roles.
         SymptomKind::Lost { .. } => false,
+        // They cannot cause any other symptom.
         _ => return false,
     };
 
-    match rule {
-        Some(rule) => has_wrong_roles && causes::WRONG_ROLE_RULE_IDS.contains(&rule.id),
+    // A symptom that no rule explains is put down to the failovers. One that has a rule keeps its
+    // own finding, unless that rule would only report the wrong roles again.
+    match own_rule {
+        Some(rule) => shows_wrong_roles && causes::WRONG_ROLE_RULE_IDS.contains(&rule.id),
         None => true,
     }
 }

@@ -95,11 +95,18 @@ impl<'a> SymptomContext<'a> {
         matches!(self.symptom.kind, SymptomKind::NotPromoted { .. })
     }
 
-    /// Whether the symptom is a Redis or Sentinel that does not serve.
+    /// Whether the symptom is a Redis or Sentinel that does not serve. A container that answers and
+    /// is ready does serve, even if another container of its pod has a problem.
     pub(super) fn is_down(&self) -> bool {
         // The kinds up to `NotReady` are those of a pod that is missing or does not serve.
-        self.problem().is_some_and(|problem| problem.kind <= ProblemKind::NotReady)
-            && !self.affected_member().is_some_and(|member| member.answers() && member.ready)
+        let has_pod_problem =
+            self.problem().is_some_and(|problem| problem.kind <= ProblemKind::NotReady);
+        if !has_pod_problem {
+            return false;
+        }
+
+        let serves = self.affected_member().is_some_and(|member| member.answers() && member.ready);
+        !serves
     }
 
     /// Returns the injected fault, if the symptom is about the failover that it should cause.
@@ -134,6 +141,8 @@ impl<'a> SymptomContext<'a> {
             return None;
         }
 
+        // Writes "in flight" were acknowledged during the event. With a second master or a replica,
+        // a failover can lose them, so the restart is not to blame.
         let is_replicated = self.observation.before.view.replicas().next().is_some();
         match self.symptom.kind {
             SymptomKind::LostInFlight { two_masters, .. } if two_masters || is_replicated => None,
@@ -143,12 +152,13 @@ impl<'a> SymptomContext<'a> {
 
     /// Whether this member's process was already running before the event.
     fn ran_before_event(&self, member: &Member) -> bool {
+        // Redis picks a new run id at each start.
         let old_members = &self.observation.before.view.members;
         member.run_id.is_some() && old_members.iter().any(|old| old.run_id == member.run_id)
     }
 
-    /// Returns the shard that lost earlier writes at an upgrade, first as it was before the upgrade
-    /// and then with its new master.
+    /// If an upgrade lost writes from before the event, returns two records of the shard: the one
+    /// from before the upgrade, and the one of its master afterwards.
     pub(super) fn shard_with_loss_at_upgrade(&self) -> Option<(&'a ShardRecord, &'a ShardRecord)> {
         let old = self.shard_with_loss_at_restart()?;
         if !self.lost_earlier_writes() {
@@ -161,7 +171,8 @@ impl<'a> SymptomContext<'a> {
         Some((old, new))
     }
 
-    /// Returns the server from which the data was read back, or else the one with the symptom.
+    /// Returns the server that holds the shard's data after the event. That is the one from which
+    /// the run read its writes back, or else the one with the symptom.
     pub(super) fn new_server(&self) -> &'a Server {
         let pod = self.read_back_pod();
         match self.view().redis().find(|(member, _)| Some(&member.pod) == pod) {
@@ -183,6 +194,7 @@ impl<'a> SymptomContext<'a> {
 
     /// Returns the state of the deployment when the symptom was seen.
     pub(super) fn view(&self) -> &'a HealthView {
+        // A symptom of a failover is seen during the election, while the old master is kept down.
         if let Some(election) = self.fault().and_then(|fault| fault.election.as_ref()) {
             return &election.view;
         }
@@ -196,7 +208,8 @@ impl<'a> SymptomContext<'a> {
     /// hit, as it was before the event.
     pub(super) fn affected_member(&self) -> Option<&'a Member> {
         if let Some(problem) = self.problem() {
-            // Prefer the problem's own container to any other of its pod.
+            // Prefer the problem's own container (`false` sorts first). If that is no member, such
+            // as an exporter, take another container of its pod.
             let in_pod = self.view().members.iter().filter(|member| member.pod == problem.pod);
             return in_pod.min_by_key(|member| member.container != problem.container);
         }
@@ -206,6 +219,8 @@ impl<'a> SymptomContext<'a> {
         old_members.iter().find(|member| member.pod == *pod && !member.is_sentinel)
     }
 
+    /// Returns the pod of the master that lost writes or was not replaced. If the symptom is a
+    /// limit, returns the first pod that the last fault hit.
     fn pod_hit_by_event(&self) -> Option<&'a String> {
         if let Some(shard) = self.shard_with_lost_writes() {
             return Some(&shard.pod);
@@ -266,6 +281,7 @@ impl<'a> SymptomContext<'a> {
     pub(super) fn new_log(&self) -> Option<&'a ContainerLog> {
         let pod = self.read_back_pod()?;
         let container = &self.server().id.name;
+        // The new process runs either in the same pod or in the one that took over.
         let successor_logs = self
             .observation
             .logs
@@ -274,7 +290,8 @@ impl<'a> SymptomContext<'a> {
         self.logs().chain(successor_logs).find(|log| !log.before_event)
     }
 
-    /// Returns the details of the crash, if the symptom is one.
+    /// Returns the details of the crash, if the symptom is one. If several containers of the pod
+    /// crashed, prefers the one that the problem names.
     pub(super) fn crash(&self) -> Option<&'a CrashRecord> {
         let problem = self.problem_of(&[ProblemKind::Crash])?;
         self.observation
@@ -291,12 +308,17 @@ impl<'a> SymptomContext<'a> {
             return Some(error);
         }
 
-        let mut reply =
-            self.affected_member().and_then(|member| member.redis()?.refuses.as_deref());
-        if reply.is_none() && self.is_not_recovered() {
-            reply = self.write_errors().next_back();
+        // Next, try the master's own answer to a test write.
+        let refusal = self.affected_member().and_then(|member| member.redis()?.refuses.as_deref());
+        if let Some(refusal) = refusal {
+            return error_with_code(refusal, code);
         }
-        error_with_code(reply?, code)
+
+        // The clients' last error is from the end of the run, so it fits only a problem from then.
+        if !self.is_not_recovered() {
+            return None;
+        }
+        error_with_code(self.write_errors().next_back()?, code)
     }
 
     /// Returns the errors that the writing clients got.
@@ -329,7 +351,8 @@ impl<'a> SymptomContext<'a> {
         ]) || self.write_error_with_code("CLUSTERDOWN").is_some()
     }
 
-    /// Counts the Sentinels that could vote. Those that were isolated with the master could not.
+    /// Counts the Sentinels that could vote. If the event cuts the master off from the network, the
+    /// Sentinels that are cut off with it could not.
     pub(super) fn voter_count(&self) -> u64 {
         let event = self.observation.event;
         let isolates_master =

@@ -1,9 +1,7 @@
 //! Diagnoses a container that does not start, from the kubelet's error and its log. Steps and
 //! findings both report this diagnosis.
 //!
-//! A stand-in is a program of this machine that runs in the place of an image. An `Obstacle` is
-//! what keeps a pod from becoming ready: `words` is the cluster's error, and `ending` names the
-//! container that exits. The `last_words` of a `Cause` are the lines of that container's log.
+//! A stand-in is a program of this machine that runs in the place of an image.
 
 use super::{
     logs::message,
@@ -32,6 +30,8 @@ pub(crate) struct FailedPod<'a> {
     pub(crate) roles: &'a Roles,
     /// The result of applying the manifests, including the images that were replaced.
     pub(crate) applied: &'a Applied,
+    /// The reason why the pod will never become ready. Its `words` are the cluster's error, and
+    /// `ending` names the container that exits, if one does.
     pub(crate) obstacle: &'a Obstacle,
     /// The log of the container that exits, as [`log_excerpt`] shortens it.
     pub(crate) log: Vec<String>,
@@ -70,16 +70,20 @@ impl FailedPod<'_> {
         };
 
         let Some(container) = &self.obstacle.ending else {
+            // No container has exited, so it was never created. An error such as `secret "auth" not
+            // found` quotes a name, which leads to the field that has it.
             let place = first_quoted(error)
                 .and_then(|name| place_of_value(self.workload, name))
                 .unwrap_or_else(|| self.workload.place.clone());
             return CrashDiagnosis::NotCreated { cause, place };
         };
 
-        // Docker can make any mount point, so a Compose file is not to blame for this.
+        // Both errors come from our own container runtime. If it cannot make a mount point, a
+        // Compose file is not to blame, because Docker can make any.
         let lacks_mount_point =
             self.workload.is_of_compose() && error.contains("making the mount point");
-        if lacks_mount_point || error.contains(": starting the container: ") {
+        let has_runtime_failed = error.contains(": starting the container: ");
+        if lacks_mount_point || has_runtime_failed {
             return CrashDiagnosis::Runtime(cause.text);
         }
 
@@ -123,7 +127,9 @@ impl FailedPod<'_> {
         let redis = self.roles.redis.iter().map(|redis| ("Redis", &redis.server));
         let sentinels = self.roles.sentinels.iter().map(|sentinel| ("Sentinel", &sentinel.server));
         let servers = redis.chain(sentinels).filter(|(_, server)| server.id.workload == workload);
-        match servers.min_by_key(|(_, server)| server.id.name != container) {
+        // Prefer the server in the failing container (`false` sorts first).
+        let closest_server = servers.min_by_key(|(_, server)| server.id.name != container);
+        match closest_server {
             None => FailedPart { name: workload.to_string(), server: None },
             Some(_) if is_sidecar(self.roles, self.workload, container) => {
                 FailedPart { name: format!("a sidecar of {workload}"), server: None }
@@ -146,8 +152,11 @@ pub(crate) fn is_sidecar(roles: &Roles, workload: &Object, name: &str) -> bool {
     workload.containers().any(|container| container.name() == name && !container.init)
 }
 
-/// Returns an assumption if the kubelet's error names a key that an operator adds to a Secret of
-/// the files. Such an error says nothing about production.
+/// Returns an assumption, a known difference between the test and production, if the kubelet's
+/// error names a key that an operator adds to a Secret of the files.
+///
+/// For example, the files have a Secret without `password`, and an ExternalSecret that fills in
+/// that key. The test lacks the key, so the error says nothing about production.
 pub(crate) fn operator_key_assumption(
     written_manifests: &ManifestSet,
     workload: &Object,
@@ -156,7 +165,8 @@ pub(crate) fn operator_key_assumption(
     let index = ObjectIndex::new(written_manifests);
     let secret_generators = SecretGenerator::find_all(written_manifests);
     let references = WorkloadReference::for_workload(&index, &Workload::of(workload)?);
-    // If the manifests themselves leave a reference unsatisfied, the error is real.
+    // `Some(false)` means that the object exists, but neither it nor an operator has the key. The
+    // error is real then.
     if references
         .iter()
         .any(|reference| reference.is_satisfied_by(&index, &secret_generators) == Some(false))
@@ -164,6 +174,7 @@ pub(crate) fn operator_key_assumption(
         return None;
     }
 
+    // So any key that a Secret of the files still lacks comes from an operator.
     for reference in references {
         let Some(entry) = reference.entry.as_deref() else { continue };
         let Some(secret) = index.get(&reference.to) else { continue };
@@ -187,7 +198,8 @@ pub(crate) fn operator_key_assumption(
 pub(crate) fn log_excerpt(log: &str) -> Vec<String> {
     let mut lines: Vec<&str> = log.lines().map(message).filter(|line| !line.is_empty()).collect();
 
-    // A Go program, such as the exporter, prints its whole help after the wrong flag.
+    // A Go program, such as the exporter, prints its whole help after it has refused a flag. Drop
+    // that help, or it would fill the excerpt.
     if let Some(help_start) = lines.iter().rposition(|line| line.starts_with("Usage of "))
         && help_start > 0
     {
@@ -225,7 +237,8 @@ fn place_of_directive(config: &Config, log: &[String]) -> Option<Place> {
     let name = words.next()?.to_lowercase();
     let values: Vec<&str> = words.collect();
 
-    // Take the closest match, because a comment after the values may keep them from being equal.
+    // The config may have several lines with this name, such as `save`. Take the closest match,
+    // because a comment after the values may keep them from being equal. In a tie, take the first.
     let settings = config.settings(&name);
     let closest = settings.iter().rev().max_by_key(|setting| common_values(setting, &values))?;
     Some(closest.place.clone())
@@ -263,10 +276,12 @@ fn first_quoted(error: &str) -> Option<&str> {
     rest.split_once('"').map(|(name, _)| name)
 }
 
-/// Whether the server refuses a config line that stands in the files as it is. A line that a script
-/// made may differ next time.
+/// Whether the log in `cause.last_words` shows that the server refuses a config line which stands
+/// in the files as it is. A line that a script made does not count, because it may differ next
+/// time.
 pub(crate) fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
-    // A master's host name that does not resolve may do so a moment later.
+    // Sentinel also refuses a correct `sentinel monitor` line while its host does not resolve. The
+    // name may resolve a moment later.
     if cause.last_words.iter().any(|line| Logged::UnresolvedMaster.is_in(line)) {
         return false;
     }

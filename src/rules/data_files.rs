@@ -49,8 +49,11 @@ pub(super) enum DataFileEffect {
 
 /// The data files of a Redis, as one container of its pod sees them.
 pub(super) struct DataFiles {
+    /// The absolute path of each data file.
     paths: Vec<PathBuf>,
     working_directory: PathBuf,
+    /// Whether the container has an official image, so that we know what `docker-entrypoint.sh`
+    /// does.
     has_official_entry_point: bool,
 }
 
@@ -65,8 +68,9 @@ pub(super) fn append_only_files(server: &Server) -> Vec<String> {
 }
 
 impl DataFiles {
-    /// Locates the named files of a directory of the server in the script's container. `None` if
-    /// that container does not mount them.
+    /// Locates files as the container of `script` sees them. `names` are relative to `directory`,
+    /// which is a path in the container of `server`. An init container may mount the same volume at
+    /// another path. `None` if it does not mount the files at all.
     pub(super) fn named(
         facts: &ManifestFacts<'_>,
         server: &Server,
@@ -111,8 +115,8 @@ impl DataFiles {
     }
 
     fn program_effect(&self, command: &ScriptCommand) -> DataFileEffect {
-        // If it calls a script or function that could be read, those commands are judged by
-        // themselves.
+        // For a call such as `./cleanup.sh`, the caller also gets the commands of that script or
+        // function if they could be read, and judges each of them. The call itself adds nothing.
         if command.calls_recorded_script {
             return DataFileEffect::None;
         }
@@ -121,7 +125,8 @@ impl DataFiles {
             command.arguments().iter().filter(|word| !word.starts_with('-')).cloned().collect();
         match command.program() {
             "rm" | "unlink" => self.effect_on_paths(command, &operands, DataFileEffect::Removes),
-            // Our own fix that turns on the append-only file converts the snapshot in this way.
+            // Our own fix for turning on `appendonly` adds a script that copies the snapshot to
+            // `temp.rdb` and then runs this command. That script must not count as a danger.
             "mv" if operands == ["temp.rdb", "appendonly.aof"] => DataFileEffect::None,
             "mv" | "cp" | "ln" | "install" => self.copy_effect(command, &operands),
             "trap" => self.trap_effect(operands.first().map_or("", String::as_str)),
@@ -154,6 +159,8 @@ impl DataFiles {
             && command.arguments().first().is_none_or(|first| is_for_server(first))
     }
 
+    /// Returns the effect of `trap ACTION SIGNAL`, where the action is a command line such as
+    /// `rm /tmp/lock`. An action that is not plainly harmless has an unknown effect.
     fn trap_effect(&self, action: &str) -> DataFileEffect {
         // An action of one word names a function, whose commands are judged by themselves.
         if !action.contains([' ', '/']) {
@@ -161,17 +168,18 @@ impl DataFiles {
         }
 
         let commands = commands_of(&["sh", "-c", action].map(serde_json::Value::from));
-        let is_harmless = commands.iter().all(|command| {
+        // A `trap` within the action is not followed.
+        let is_harmless_action = commands.iter().all(|command| {
             command.program() != "trap" && self.effect_of(command) == DataFileEffect::None
         });
-        if is_harmless { DataFileEffect::None } else { DataFileEffect::Unknown }
+        if is_harmless_action { DataFileEffect::None } else { DataFileEffect::Unknown }
     }
 
     /// Returns the effect of `mv`, `cp`, `ln` or `install`.
     fn copy_effect(&self, command: &ScriptCommand, operands: &[String]) -> DataFileEffect {
         let Some((target, sources)) = operands.split_last() else { return DataFileEffect::None };
 
-        // The target may be a folder or a file.
+        // The target may be a folder or a file, so `cp /a/x /b` writes either `/b/x` or `/b`.
         let mut written_paths: Vec<String> = sources
             .iter()
             .filter_map(|path| path.rsplit('/').next())
@@ -197,6 +205,8 @@ impl DataFiles {
             return DataFileEffect::None;
         }
 
+        // Assume that all files in the folder are deleted, and let each option narrow that down. An
+        // option that is not understood, such as `-exec` or `-mtime`, makes the effect unknown.
         let folder = words[0];
         let mut effect = DataFileEffect::Removes;
         for option in words[1..].chunks(2) {
@@ -205,6 +215,7 @@ impl DataFiles {
                     return self.effect_on_path(command, folder, DataFileEffect::Unknown);
                 }
                 ["-name", pattern] if self.has_name_matching(pattern) => {}
+                // A pattern such as `*.log` matches no data file.
                 ["-name", _] => effect = DataFileEffect::None,
                 ["-type", "f"] | ["-mindepth", "1"] | ["-delete"] => {}
                 _ => return self.effect_on_path(command, folder, DataFileEffect::Unknown),
@@ -226,40 +237,43 @@ impl DataFiles {
         &self,
         command: &ScriptCommand,
         words: &[String],
-        effect: DataFileEffect,
+        effect_if_hit: DataFileEffect,
     ) -> DataFileEffect {
         words
             .iter()
             .flat_map(|word| expand_braces(word))
-            .map(|word| self.effect_on_path(command, &word, effect))
+            .map(|word| self.effect_on_path(command, &word, effect_if_hit))
             .max()
             .unwrap_or(DataFileEffect::None)
     }
 
-    /// Returns `effect` if the word is a path or a pattern for a data file. If that depends on a
-    /// variable, the effect is at most unknown.
+    /// Returns `effect_if_hit` if the word is a path or a pattern for a data file. If that depends
+    /// on a variable, the effect is at most unknown.
     fn effect_on_path(
         &self,
         command: &ScriptCommand,
         word: &str,
-        effect: DataFileEffect,
+        effect_if_hit: DataFileEffect,
     ) -> DataFileEffect {
         if word.is_empty() {
             return DataFileEffect::None;
         }
 
+        // This is the argument of the script's last `cd` before the command.
         let directory = command.directory.as_deref().unwrap_or_default();
-        let written_path = Path::new(directory).join(word);
+        let path_after_cd = Path::new(directory).join(word);
         let path =
-            normalize_path(&self.working_directory.join(&written_path)).display().to_string();
+            normalize_path(&self.working_directory.join(&path_after_cd)).display().to_string();
 
+        // Only the text before a variable or a brace is known. `/data/$FILE` may be a data file,
+        // `/tmp/$FILE` is none, and `$DIR/x` may be anywhere.
         if let Some((known_prefix, _)) = path.split_once(['$', '{']) {
             let may_be_anywhere =
-                word.starts_with('$') || written_path.to_string_lossy().starts_with('$');
+                word.starts_with('$') || path_after_cd.to_string_lossy().starts_with('$');
             let may_match = may_be_anywhere
                 || self.paths.iter().any(|file| file.to_string_lossy().starts_with(known_prefix));
             return if may_match {
-                effect.min(DataFileEffect::Unknown)
+                effect_if_hit.min(DataFileEffect::Unknown)
             } else {
                 DataFileEffect::None
             };
@@ -267,13 +281,14 @@ impl DataFiles {
 
         let glob = Glob::shell(&path);
         let is_match = |candidate: &Path| glob.matches(&candidate.to_string_lossy());
-        let affects_folders = effect == DataFileEffect::Moves || is_recursive(command);
+        // `mv /data /old` and `rm -r /data` also hit the files within the folder.
+        let affects_folders = effect_if_hit == DataFileEffect::Moves || is_recursive(command);
         let hits_data_file = if affects_folders {
             self.paths.iter().flat_map(|file| file.ancestors()).any(is_match)
         } else {
             self.paths.iter().map(PathBuf::as_path).any(is_match)
         };
-        if hits_data_file { effect } else { DataFileEffect::None }
+        if hits_data_file { effect_if_hit } else { DataFileEffect::None }
     }
 }
 

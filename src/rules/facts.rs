@@ -25,7 +25,7 @@ use std::sync::{Arc, OnceLock};
 const COMMAND_FIELDS: [&str; 4] =
     ["command", "args", "lifecycle/postStart/exec/command", "lifecycle/preStop/exec/command"];
 
-/// The manifests of one run.
+/// The manifests as the rules see them, from the view of one Redis: the Redis under test.
 pub(crate) struct ManifestFacts<'a> {
     pub(crate) objects: &'a ObjectIndex<'a>,
     /// The containers that run Redis, Sentinel, exporters and clients.
@@ -53,6 +53,7 @@ impl<'a> ManifestFacts<'a> {
     pub(super) fn server(&self, workload: &str, container: &str) -> &'a Server {
         let servers =
             self.roles.servers().filter(|server| server.id.workload.to_string() == workload);
+        // `false` sorts first, so the server in this container wins.
         servers.min_by_key(|server| server.id.name != container).unwrap_or(&self.redis.server)
     }
 
@@ -61,7 +62,8 @@ impl<'a> ManifestFacts<'a> {
         self.server(&member.workload, &member.container)
     }
 
-    /// Returns each shard with the server that was its master before the event.
+    /// Returns each shard with the server that was its master before the event, which is the
+    /// disruption that the run injected.
     pub(super) fn masters<'o>(
         &self,
         observation: &'o EventObservation,
@@ -109,6 +111,7 @@ impl<'a> ManifestFacts<'a> {
     pub(super) fn service(&self, name: &str) -> Option<&'a Object> {
         let named =
             self.objects.manifests.of_kind("Service").filter(|service| service.name() == name);
+        // `false` sorts first, so a Service in the same namespace wins.
         named.min_by_key(|service| service.namespace() != self.redis.server.id.workload.namespace)
     }
 
@@ -212,8 +215,9 @@ impl<'a> ManifestFacts<'a> {
     }
 }
 
-/// Returns the lines of one container. Each command line comes word by word, and then joined. The
-/// lines of inline scripts and of mounted files follow.
+/// Returns the lines of one container. Each command line comes word by word, and then joined:
+/// `[redis-server, --save]` gives `redis-server`, `--save` and `redis-server --save`. The lines of
+/// inline scripts and of mounted files follow.
 fn container_lines(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<(String, Place)> {
     let object = container.workload.object;
     let mut lines = Vec::new();
@@ -239,7 +243,8 @@ fn container_lines(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<(Str
         multiline_texts.push((file.content, file.place));
     }
 
-    // The location of a multi-line text is the line above its first one.
+    // The location of a multi-line text is that of its key, as in `redis.conf: |`, so the text
+    // starts one line below. Column 0 marks a location as a line within such a text.
     for (text, line_above) in multiline_texts {
         for (content, line) in text.lines().zip(line_above.line + 1..) {
             lines

@@ -4,6 +4,9 @@
 //! as lost writes. A `CauseRule` that applies returns an `Explanation`. That becomes a
 //! `FindingDraft`, which is weighed by what the Redis is used for and then reported as a `Finding`.
 //!
+//! An event is the disruption that the run injected, such as a deleted pod. A sign is something odd
+//! that need not have done harm, such as a failed hook. A hint is a finding of minor importance.
+//!
 //! Many rules can also predict their cause from the manifests alone (`checks/`), and propose edits
 //! that remove it (`repairs/`). A rule reads only data: `ManifestFacts` and a `SymptomContext`. It
 //! never queries a running deployment, and leaves the severity of its finding to `severity.rs`.
@@ -78,7 +81,8 @@ struct CauseRule {
     explanation: &'static str,
     /// The usual fix. An [`Explanation`] may have a more exact one.
     fix: &'static str,
-    /// Returns the risks that the manifests alone show.
+    /// Returns the risks that the manifests alone show. Both the commands `check` and `verify`
+    /// report them.
     predict: fn(&ManifestFacts<'_>) -> Vec<Explanation>,
     /// Explains a symptom, if the observation has the evidence.
     confirm: fn(&SymptomContext<'_>) -> Option<Explanation>,
@@ -87,8 +91,8 @@ struct CauseRule {
     /// Explains a failed hook, a kill, a restart or a warning event that neither the fault nor a
     /// symptom explains.
     explain_sign: fn(&ManifestFacts<'_>, &Sign<'_>) -> Option<Explanation>,
-    /// Returns a risk that only the `check` command reports. `verify` learns by running whether
-    /// the risk is real.
+    /// Like `predict`, for a risk that only the command `check` reports. `verify` learns by running
+    /// whether the risk is real.
     check: fn(&ManifestFacts<'_>) -> Option<Explanation>,
     /// Like `check`, for a loose end: something that the manifests declare, but whose counterpart
     /// they lack.
@@ -155,7 +159,8 @@ pub(crate) struct ObservationDiagnosis {
     pub(crate) findings: Vec<Finding>,
     /// Why writes were lost or pods did not start.
     pub(crate) causes: Vec<Cause>,
-    /// The id of the finding about a race that can lose writes at this event.
+    /// The id of the finding about a race that can lose writes at this event. A race depends on
+    /// timing, so the run may have kept all writes by luck.
     pub(crate) race: Option<&'static str>,
 }
 
@@ -205,7 +210,8 @@ fn predict_race(
         return None;
     }
 
-    // An upgrade replaces the pods as a rollout does, and can lose data in the same way.
+    // An upgrade replaces the pods as a rollout does, and can lose data in the same way. So if this
+    // observation is of an upgrade, a race that is predicted for a rollout is moved to its event.
     let happens_at_rollout = race
         .event
         .is_some_and(|event| event.traits().replacement == Some(PodReplacement::ByStrategy));
@@ -241,6 +247,7 @@ fn explain_symptoms(
 ) -> (Vec<FindingDraft>, Vec<Cause>) {
     let mut contexts: Vec<_> =
         symptoms.iter().map(|symptom| SymptomContext { facts, observation, symptom }).collect();
+    // Causes come before their consequences, so that a consequence finds the draft to join.
     contexts.sort_by_key(consequences::sort_key);
 
     let mut drafts: Vec<FindingDraft> = Vec::new();
@@ -268,6 +275,7 @@ fn explain_symptoms(
         };
 
         let draft = &mut drafts[draft_index];
+        // The draft becomes at least as serious as this symptom.
         draft.raise(uses::symptom_impact(context), FactSource::Observed);
         push_new(&mut draft.finding.evidence, context.symptom.text.clone());
         explained.push(ExplainedSymptom { context, draft_index });
@@ -285,7 +293,8 @@ fn first_confirmation(context: &SymptomContext<'_>) -> Option<(&'static CauseRul
     None
 }
 
-/// Returns the index of the draft of an earlier symptom from which this symptom follows.
+/// Returns the index of the draft of an earlier symptom from which this symptom follows. For
+/// example, a missing master follows from a Redis that crashes.
 fn find_root_draft(
     context: &SymptomContext<'_>,
     confirming_rule: Option<&CauseRule>,
@@ -365,6 +374,8 @@ fn add_risks(
     observation: &EventObservation,
     drafts: &mut Vec<FindingDraft>,
 ) {
+    // The drafts so far come from symptoms and signs. A risk is not added if one of them has
+    // already confirmed it.
     let confirmed_count = drafts.len();
     for rule in causes::RULES {
         let mut risks = predictions(rule, facts, observation);
@@ -378,8 +389,8 @@ fn add_risks(
                 continue;
             }
 
-            // A risk counts as a failure only at the event that shows it, so here it stays a risk.
-            // The exception is a missing login, which depends on no event.
+            // This run has not shown the risk, so its impact is capped below that of a failure. The
+            // exception is a missing login, which is a failure without any event.
             if rule.category != Category::OpenLogin {
                 risk.impact = risk.impact.min(FindingImpact::Risk);
             }
@@ -409,15 +420,22 @@ fn predictions(
 
 /// Whether a risk belongs in the findings of this observation.
 fn is_reported_with(rule: &CauseRule, risk: &Explanation, observation: &EventObservation) -> bool {
-    match risk.event {
-        // The risk of an opt-in event is reported unless that event has really run.
-        Some(event) if event.is_opt_in() && observation.event == Some(event) => {
-            observation.skipped.is_some()
+    if let Some(event) = risk.event {
+        let is_event_of_observation = observation.event == Some(event);
+        // An ordinary event has a run of its own, which reports the risk.
+        if !event.is_opt_in() {
+            return is_event_of_observation;
         }
-        Some(event) if !event.is_opt_in() => observation.event == Some(event),
-        // At an upgrade the settings that were read are those of the old manifests.
-        _ => !observation.is_upgrade() || rule.category == Category::OpenLogin,
+        // An opt-in event, such as `memory-full`, runs only on request, so other runs report its
+        // risk. Its own run shows what really happens, and needs the risk only if it was skipped.
+        if is_event_of_observation {
+            return observation.skipped.is_some();
+        }
     }
+
+    // At an upgrade the settings that were read are those of the old manifests, so only a missing
+    // login is reported there.
+    !observation.is_upgrade() || rule.category == Category::OpenLogin
 }
 
 /// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds the
@@ -455,10 +473,14 @@ fn weigh_and_finish(
 
     let server = &facts.redis.server;
     for finding in &mut findings {
-        finding.is_hint &= facts.usage.hides_findings;
+        // With `--all-findings`, for example, hints are shown like any other finding.
+        if !facts.usage.hides_findings {
+            finding.is_hint = false;
+        }
         let points_at_config_file =
             finding.place.is_some() && finding.place.as_ref() == server.config.main_file();
         if points_at_config_file {
+            // Also point at the container that reads the file.
             finding.related.push(server.id.place.clone());
         }
         repairs::add_cautions(facts, finding);
@@ -535,6 +557,7 @@ pub(crate) fn title(id: &str) -> Option<String> {
 
 /// Whether the manifests alone can show this rule's cause.
 pub(crate) fn needs_no_run(id: &str) -> bool {
+    // Such an example is one that makes `predict` or `check` fire, and these need no run.
     CauseRule::with_id(id).is_some_and(|rule| rule.bad_and_good_example.is_some())
 }
 
@@ -556,6 +579,7 @@ pub(crate) fn crash_loop_finding(
     crash: &crate::verdicts::Cause,
     place: Option<Place>,
 ) -> Finding {
+    // `last_words` are the last lines of the container's log.
     let explanation = Explanation {
         subject,
         place,

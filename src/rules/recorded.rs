@@ -1,4 +1,12 @@
 //! Tests the checker and the rules on the observations that `ci/record-survival` recorded.
+//!
+//! An observation is the record of one event, such as a deleted pod, on one set of manifests. The
+//! checker (`survival::check`) finds its symptoms and its fate, which is the outcome for the
+//! writes. The rules (`diagnose`) turn the symptoms into findings. `super::check` is another
+//! function: it predicts findings from the manifests alone, as the command `check` does.
+//!
+//! Each row of `CASES.tsv` has a set, an event, the allowed fates, the worst severity, the id of
+//! the worst finding, and a text on the line that this finding points at.
 
 use crate::{
     manifest::{ManifestSet, ObjectIndex, Roles, applications::RedisUsage},
@@ -23,6 +31,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 const FOLDER: &str = "fixtures/survival";
 
+/// Reads the observation of an event on the set of manifests with this name.
 fn recorded(set: &str, event: &str) -> EventObservation {
     serde_json::from_slice(
         &fs::read(format!("{FOLDER}/observations/{set}.{event}.json")).expect("recorded"),
@@ -59,6 +68,7 @@ async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
             &checked.symptoms,
         )
         .findings;
+        // These are the bad outcomes, for which a finding must say what was observed.
         let has_capitals = checked.fate >= Fate::Loses
             || checked.recovered == Some(false)
             || checked.failovers.iter().any(|one| one.two_masters);
@@ -247,7 +257,8 @@ async fn check_and_verify_agree_on_what_the_files_decide() {
             predicted.is_subset(&observed),
             "{case}: check has {predicted:?}, verify {observed:?}"
         );
-        // Only a run knows a host that a script computes.
+        // The second claim is tested if a container crashes or is in protected mode before the
+        // event. It does not hold if a script computes a Sentinel's master, which only a run knows.
         let is_computed = roles
             .sentinels
             .iter()
@@ -272,8 +283,9 @@ async fn check_and_verify_agree_on_what_the_files_decide() {
     assert!(decided >= 5, "only {decided} errors of verify are predicted under their id");
 }
 
-/// A run that tried nothing agrees with "unknown" only. Events such as a failover are not in the
-/// line.
+/// The command `check` prints one line that predicts which writes a restart, a kill and a rollout
+/// keep. Each run of such an event must agree with it, unless it says "unknown". Other events, such
+/// as a failover, are not in that line.
 #[tokio::test]
 async fn the_line_of_check_agrees_with_each_run_or_says_unknown() {
     let mut agreed = Vec::new();

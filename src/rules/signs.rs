@@ -101,6 +101,7 @@ pub(super) fn all(observation: &EventObservation) -> Vec<Sign<'_>> {
         signs.push(Sign::new(kind, observation, &warning.object, warning.container.clone()));
     }
 
+    // A container is overdue if it ran until the end of its grace period.
     for (pod, container) in observation.faults.iter().flat_map(|fault| &fault.overdue) {
         let kill = Sign::new(SignKind::Killed, observation, pod, Some(container.clone()));
         // A server may have exited by itself at the last moment.
@@ -116,15 +117,17 @@ pub(super) fn all(observation: &EventObservation) -> Vec<Sign<'_>> {
 
 /// Returns a sign for each container that restarted, with its latest restart count.
 fn restart_signs(observation: &EventObservation) -> Vec<Sign<'_>> {
-    let mut latest = BTreeMap::new();
+    let mut latest_by_container = BTreeMap::new();
     for member in members_of_all_views(observation) {
         for restarted in restarted_containers(member) {
-            latest.insert((&member.uid, restarted.container.clone()), restarted);
+            // Views come oldest first, so a later count replaces an earlier one.
+            latest_by_container.insert((&member.uid, restarted.container.clone()), restarted);
         }
     }
 
     let mut signs = Vec::new();
-    for ((pod_uid, container), restarted) in latest {
+    for ((pod_uid, container), restarted) in latest_by_container {
+        // `false` sorts first, so the member in this very container is preferred.
         let member = members_of_all_views(observation)
             .filter(|member| member.uid == *pod_uid)
             .min_by_key(|member| member.container != container);
@@ -158,6 +161,7 @@ impl<'o> Sign<'o> {
         pod: &str,
         container: Option<String>,
     ) -> Self {
+        // `false` sorts first, so the member in this very container is preferred.
         let member = members_of_all_views(observation)
             .filter(|member| member.pod == pod)
             .min_by_key(|member| Some(&member.container) != container.as_ref());
@@ -184,7 +188,8 @@ impl<'o> Sign<'o> {
                 TRANSIENT_REASONS.contains(&reason) || TERMINATION_REASONS.contains(&reason)
             }
             SignKind::FailedHook(hook, _) => {
-                // An event that is not graceful leaves a hook no time, or no Redis to talk to.
+                // Only a graceful disruption gives Redis its grace period. Any other, such as a
+                // kill, leaves a `preStop` hook no time, or no Redis to talk to.
                 let is_graceful = self.observation.event.is_some_and(|event| event.spec().graceful);
                 *hook == "preStop" && !is_graceful
             }
@@ -206,14 +211,22 @@ impl<'o> Sign<'o> {
             return true;
         }
 
-        // The result of an event that fills the memory or the disk already says how Redis ended.
-        let is_at_limit =
+        // A full memory or disk may crash Redis many times. The result of a disruption that fills
+        // them already says how Redis ended.
+        let fills_memory_or_disk =
             self.observation.event.is_some_and(|event| event.traits().fills.is_some());
-        fault_count > 0 && is_at_limit
+        fault_count > 0 && fills_memory_or_disk
     }
 
     fn belongs_to_other_manifests(&self) -> bool {
-        let Some(member) = self.member else { return !matches!(self.kind, SignKind::Event(_)) };
+        let Some(member) = self.member else {
+            // A hook, kill or restart without a member is in a pod without Redis. But a Kubernetes
+            // event may be about any object, such as a claim of Redis.
+            let is_about_a_pod = !matches!(self.kind, SignKind::Event(_));
+            return is_about_a_pod;
+        };
+
+        // A pod that existed before an upgrade was made from the old manifests.
         self.observation.is_upgrade()
             && self.observation.before.view.members.iter().any(|old| old.uid == member.uid)
     }
@@ -230,6 +243,8 @@ impl<'o> Sign<'o> {
             }
             (SignKind::Restarts(_), SymptomKind::StuckRollout | SymptomKind::Limit(_))
             | (SignKind::Killed, SymptomKind::Limit(_)) => true,
+            // Without an append-only file, Redis saves when it stops. A kill cuts that short, and
+            // so is part of the loss.
             (SignKind::Killed, SymptomKind::Lost { shard }) => {
                 let shard = &self.observation.shards[*shard];
                 self.is_of_redis() && self.is_in_pod(&shard.pod) && !shard.persistence.append_only
@@ -242,7 +257,7 @@ impl<'o> Sign<'o> {
         self.member.is_some_and(|member| member.pod == pod)
     }
 
-    /// Counts how often a procedure of the run stopped or restarted a container of the sign's pod
+    /// Counts how often the script of a runbook stopped or restarted a container of the sign's pod
     /// on purpose.
     fn planned_stop_count(&self) -> u64 {
         let stopped_pods = self.observation.faults.iter().flat_map(|fault| &fault.stops);
@@ -253,7 +268,8 @@ impl<'o> Sign<'o> {
     fn fault_count(&self) -> u64 {
         let Some(member) = self.member else { return 0 };
 
-        // A fault that ends one container does not explain the restart of another.
+        // A fault that ends one container does not explain the restart of another in the pod. That
+        // other one is a sidecar, or a Sentinel that was restarted because its own probe failed.
         let event = self.observation.event;
         let ends_one_container = self.observation.faults.len() == 1
             && event.is_some_and(|event| event.spec().destroys <= Destroys::Container);
@@ -280,10 +296,11 @@ impl<'o> Sign<'o> {
         count
     }
 
-    /// Whether the container restarted after it had been up, more often than faults explain.
-    /// Otherwise only its starts failed.
+    /// Whether the container has crashed after being healthy, more often than the faults explain.
+    /// `false` means that the restarts come from faults or from starts that never succeeded.
     pub(super) fn had_been_up(&self, restarted: &Restarted) -> bool {
-        // Each restart count stands for one run of the container.
+        // Each restart count stands for one run of the container. If it was seen healthy at the
+        // counts 0 and 1, and the count is now 2, then two healthy runs have ended.
         let earlier_healthy_runs: BTreeSet<u64> = members_of_all_views(self.observation)
             .filter(|member| member.ready && member.answers())
             .filter_map(|member| self.restart_count_in(member))
@@ -345,7 +362,7 @@ impl<'o> Sign<'o> {
         })
     }
 
-    /// Returns the log of the process that the event hit.
+    /// Returns the log of the container's last process that ran before the disruption.
     pub(super) fn log(&self) -> Option<&'o ContainerLog> {
         self.logs().rfind(|log| log.before_event)
     }

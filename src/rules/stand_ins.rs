@@ -103,6 +103,8 @@ impl<'a> ImageStandIn<'a> {
         let errors = ["ModuleNotFoundError", "Error: Cannot find module", "MODULE_NOT_FOUND"];
         let line = log.iter().find(|line| errors.iter().any(|error| line.contains(error)))?;
 
+        // A script has looked for a file beside `$0`. In a stand-in, `$0` is only a link in that
+        // folder, so the file is not there.
         if line.contains("'/usr/local/bin/") {
             let remedy = "In a script, `$0` is a link in /usr/local/bin. Its own folder is \
                           `$(dirname \"$(readlink -f \"$0\")\")`.";
@@ -123,8 +125,8 @@ impl<'a> ImageStandIn<'a> {
         Some(self.gap("something that it needs to start", &log.join(" / ")))
     }
 
-    /// Finds a command that a start script could not find. Unlike in [`Self::find_missing_tool`],
-    /// the command counts whatever its path is, because the image may have it anywhere.
+    /// Finds a command that a start script could not find, whatever its path is: the image may have
+    /// even `/opt/vendor/run.sh`. [`Self::find_missing_tool`] is stricter.
     pub(crate) fn find_missing_program<'l>(
         self,
         log: impl IntoIterator<Item = &'l str>,
@@ -141,8 +143,8 @@ impl<'a> ImageStandIn<'a> {
     }
 
     /// Finds a command or a shell feature that a probe or a hook could not use. A command counts
-    /// only if it has no path or is in a `bin` folder: any other script must come from the
-    /// manifests.
+    /// only if it has no path (`curl`) or is in a `bin` folder. A script such as `/health/ping.sh`
+    /// must come from the manifests, so its absence is their fault.
     pub(super) fn find_missing_tool<'l>(
         self,
         output: impl IntoIterator<Item = &'l str>,
@@ -162,6 +164,8 @@ impl<'a> ImageStandIn<'a> {
     }
 
     fn remedy_for_tool(self, tool: &str, line: &str) -> String {
+        // The container runtime, and not a shell, reports the container's own command in these
+        // words. An image has a family only if it comes from a known vendor of Redis.
         let is_main_program = line.contains(": executable file not found")
             && ImageRef::parse(self.image).family().is_none();
         let alternative = if is_main_program {
@@ -178,11 +182,12 @@ impl<'a> ImageStandIn<'a> {
     /// Whether dash, the `sh` of this machine, refuses something that the image's `sh` may accept.
     fn lacks_shell_feature(self, line: &str) -> bool {
         let is_based_on = |systems: &[&str]| systems.iter().any(|name| self.image.contains(name));
+        // The `sh` of BusyBox accepts forms such as `${NAME:0:3}`, and dash does not.
         let lacks_substitution =
             line.contains(": Bad substitution") && is_based_on(&["alpine", "busybox"]);
-        // Dash has `pipefail` since Debian 13.
-        let lacks_pipefail = line.contains(": Illegal option -o pipefail")
-            && !is_based_on(&["buster", "bullseye", "bookworm"]);
+        // Dash has `pipefail` only since Debian 13, so an image of an older Debian fails too.
+        let is_older_debian = is_based_on(&["buster", "bullseye", "bookworm"]);
+        let lacks_pipefail = line.contains(": Illegal option -o pipefail") && !is_older_debian;
         lacks_substitution || lacks_pipefail
     }
 
@@ -223,6 +228,7 @@ impl<'a> ImageStandIn<'a> {
 
 /// Whether a name looks like a real setting of some version, and not like a typo.
 fn is_plausible_setting(name: &str) -> bool {
+    // These are real settings, although they lack the usual hyphen.
     if ["primaryauth", "primaryuser", "lookahead"].contains(&name) {
         return true;
     }
@@ -233,7 +239,8 @@ fn is_plausible_setting(name: &str) -> bool {
     has_usual_form && meant_setting(name).is_none()
 }
 
-/// Returns the command that a shell or the container runtime reports as not found in this line.
+/// Returns the command that a shell or the container runtime reports as not found in this line,
+/// such as `curl` in `sh: 1: curl: not found`.
 fn missing_command(line: &str) -> Option<&str> {
     let shell_error = [": not found", ": command not found"]
         .iter()
@@ -261,7 +268,8 @@ pub(super) fn symptom_source(context: &SymptomContext<'_>) -> FactSource {
 }
 
 /// Detects a stand-in whose protected mode refuses other hosts, where the real image may admit
-/// them. Before Redis 7, a `bind` setting admits other hosts. A vendor's image has its own default.
+/// them. That happens in two cases: the image has a Redis before 7, in which a `bind` setting lifts
+/// protected mode, or it is a vendor's image, which has its own default.
 fn stricter_protected_mode(context: &SymptomContext<'_>) -> Option<StandInGap> {
     let problem = context.problem_of(&[ProblemKind::Protected])?;
     let server = context.server();
@@ -284,6 +292,7 @@ fn stricter_protected_mode(context: &SymptomContext<'_>) -> Option<StandInGap> {
 /// may allow their traffic.
 fn unenforced_policy(context: &SymptomContext<'_>) -> Option<FactSource> {
     let why_unknown = context.facts.usage.unknown_policy.as_ref()?;
+    // If the servers reached each other before the fault, no policy is in their way.
     let was_healthy = context.observation.before.problems.is_empty();
     if was_healthy {
         return None;
@@ -318,6 +327,7 @@ fn missing_probe_tool(context: &SymptomContext<'_>) -> Option<StandInGap> {
         return None;
     }
     let member = context.affected_member()?;
+    // A failing probe makes the kubelet stop the container. A crash has some other cause.
     if failed_by_itself(member) {
         return None;
     }

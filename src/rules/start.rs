@@ -40,6 +40,7 @@ const MAX_LABEL_LENGTH: usize = 63;
 /// Predicts from the manifests that the API server refuses the Redis or an object that it needs.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = facts.redis_workload()?;
+    // For example, the workload still has a placeholder that a deployment tool fills in.
     let is_untestable = workload.obstacle().is_some();
     if is_untestable {
         return None;
@@ -125,7 +126,8 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
             let Some(value) = nearest_valid_value(object, &refusal) else { continue };
             let pointer = &refusal.pointer;
 
-            // Selectors, Services and probes refer to labels and ports by their text.
+            // If a port name or a label changes, the selectors, Services and probes that use it
+            // must change too.
             let is_port_or_label = pointer.contains("/ports/") || is_label(pointer);
             if value.is_string() && is_port_or_label {
                 edits.extend(update_references(&objects, object.at(pointer), &value));
@@ -162,6 +164,7 @@ fn nearest_valid_value(object: &Object, refusal: &Refusal) -> Option<Value> {
     let pointer = &refusal.pointer;
     let value = object.at(pointer)?;
     let Some(text) = value.as_str() else {
+        // For example, the variable `value: 6379` must be `value: "6379"`.
         let must_be_string =
             pointer.ends_with("/value") || is_label(pointer) || pointer.contains("/args/");
         return must_be_string.then(|| value.to_string().into());
@@ -176,6 +179,7 @@ fn nearest_valid_value(object: &Object, refusal: &Refusal) -> Option<Value> {
         let allowed_punctuation = "._";
         return Some(sanitize_name(text, allowed_punctuation, MAX_LABEL_LENGTH).into());
     }
+    // A number in quotes, such as `containerPort: "6379"`, loses them.
     if let Ok(number) = text.parse::<i64>() {
         return Some(number.into());
     }

@@ -8,7 +8,8 @@
 //!
 //! The parts share these shell variables:
 //!
-//! * `current`: the address of the master, and `latest`: the highest config epoch so far.
+//! * `current`: the address of the master.
+//! * `latest`: the highest config epoch so far. The epoch rises with each failover.
 //! * `silent_ms`: how long that master has not answered the Sentinel.
 //! * `failover`: not empty if the master has been silent so long that a failover may be near.
 //! * `successors`: not empty if the Sentinels know a replica that they could promote.
@@ -26,10 +27,11 @@ pub(crate) const ADVICE: &str = "At each start, ask the Sentinels for the master
                                  it answers: until their failover ends they name the old address, \
                                  so ask again. `redis-conformance fix` tries such a script.";
 
-/// Opens the loop, and asks each Sentinel for the master.
+/// Opens the loop, and asks each Sentinel for the master. `sed -n '/^FIELD$/{n;p;}'` prints the
+/// value of a field, which `redis-cli` puts on the line after its name.
 ///
-/// The epoch and the replicas are read before the address. A failover that ends between two
-/// queries then only costs one more round.
+/// The order of the queries matters: the epoch and the replicas are read before the address. If a
+/// failover ends in between, the script has the new address, and at worst waits one more round.
 const ASK_SENTINELS: &str = r#"# Follow the master of the latest failover. A Sentinel that has just started may name an earlier one.
 ask_sentinel() { timeout 1 redis-cli -h $sentinel -p @PORT@ sentinel "$@" 2>/dev/null || true; }
 current= latest=0 successors= failover=
@@ -49,8 +51,11 @@ for attempt in $(seq @SECONDS@); do
 /// Closes the loop, and repeats it while the Sentinels may still promote a replica.
 ///
 /// The `sed` script selects the replicas that are up, have been in sync, and have a priority other
-/// than 0. A round in which no Sentinel answers keeps the values of the round before. The time
-/// limit applies to `silent_ms`, which the Sentinels measure, so it keeps running if a probe
+/// than 0. For each replica it collects `flags` and `master-link-down-time`, which is negative if
+/// the replica was never in sync. It prints them unless they have `-`, `down` or `disconnected`.
+///
+/// A round in which no Sentinel answers keeps the values of the round before. The time limit
+/// applies to `silent_ms`, which the Sentinels measure. So the limit does not start over if a probe
 /// restarts the container.
 const WAIT_FOR_FAILOVER: &str = r#"  # That master is down. Let the Sentinels promote a replica that is up and has been in sync: it may have newer data.
   [ -z "$replicas" ] || successors=$(echo "$replicas" | sed -n '/^flags$/{n;h;}; /^master-link-down-time$/{n;H;}; /^slave-priority$/{n;/^0$/d;g;/-/d;/down/d;/disconnected/d;p;}')
@@ -79,6 +84,7 @@ pub(super) fn follow_sentinels(facts: &ManifestFacts<'_>, _: &Finding) -> Option
     let start_lines = facts.start_lines_in_script(server);
     if start_lines.is_empty() {
         // No script starts Redis yet, so its command is wrapped in one.
+        // `Clone::clone` leaves each word of that command as it is.
         return Some(vec![facts.wrap_in_script(server, &new_lines, "$role", Clone::clone)?]);
     }
 
@@ -103,7 +109,8 @@ fn build_script(facts: &ManifestFacts<'_>) -> Option<Vec<String>> {
         ));
     }
 
-    // The first process of a container ignores a signal that it does not handle.
+    // Until it runs `exec`, the shell is the container's first process, which ignores a signal that
+    // it does not handle. Without the trap, a pod that waits in the loop would not stop at SIGTERM.
     let execs_redis =
         facts.start_lines_in_script(server).iter().all(|(line, _)| line.contains("exec "));
     if execs_redis && !facts.may_run(server, |command| command.program() == "trap") {
@@ -132,13 +139,14 @@ fn fill_template(
         None => server.services.first()?.key.name.clone(),
     };
 
-    // Sentinels repeat a failed election after twice the failover timeout. Only a Redis that has
-    // restarted without its data waits for that second election.
+    // Sentinels repeat a failed election after twice the failover timeout. A Redis that has lost
+    // its data waits for that second election too, because a replica has the only copy.
     let retry_ms = if keeps_data(facts) { 0 } else { monitor.failover_timeout.saturating_mul(2) };
     let longest_wait_ms = retry_ms.saturating_add(monitor.down_after).saturating_add(TILT_MS);
 
-    // A restarted master may resume its role within the first half of `down-after-milliseconds`.
-    // It needs the second half to load its data and answer the Sentinels.
+    // The Sentinels start a failover after `down-after-milliseconds` of silence. A restarted master
+    // may resume its role only within the first half of that time. It needs the second half to load
+    // its data and answer them.
     let margin_ms = monitor.down_after / 2;
 
     let text = template
@@ -163,11 +171,12 @@ fn choose_role(facts: &ManifestFacts<'_>) -> Vec<String> {
 
     // `own_role` applies if the Sentinels name this very pod as the master. A promoted replica that
     // restarts without its data must not stay master: its replicas would copy the empty data set.
+    // So it gets no option, and follows the `replicaof` of its config.
     let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
 
     // A master that still has its data leaves the loop at once, unless the Sentinels may be about
     // to replace it, or would not see it return.
-    let resume = if keeps_data && is_reachable_before_ready(facts) {
+    let resume_as_master = if keeps_data && is_reachable_before_ready(facts) {
         "; [ -n \"$failover\" ] || break"
     } else {
         ""
@@ -177,10 +186,13 @@ fn choose_role(facts: &ManifestFacts<'_>) -> Vec<String> {
     let master_answers = format!("timeout 1 redis-cli -h $current -p {port} ping >/dev/null 2>&1");
     let mut lines = vec![
         "  [ -n \"$current\" ] || break".to_owned(),
-        format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}'{resume} ;;"),
+        format!(
+            "  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}'{resume_as_master} ;;"
+        ),
     ];
     match master_in_other_workload(facts) {
-        // Sentinels answer with an address, which is lost when the master's pod is replaced.
+        // The config names the master by a host name, and the Sentinels by an IP address. The
+        // address is lost when the master's pod is replaced, so the name is kept while both agree.
         Some(master) => lines.extend([
             "    # Keep the configured name, unless another Redis is master and answers."
                 .to_owned(),

@@ -56,7 +56,8 @@ pub(crate) fn priority(finding: &Finding) -> impl Ord + use<> {
 
 /// Whether lost data is acceptable for this Redis, judging by its use or else by its settings.
 pub(crate) fn tolerates_loss(usage: &RedisUsage, redis: &Redis) -> bool {
-    // Without `hides_findings`, every finding counts whatever the use is.
+    // `hides_findings` is off with `--all-findings`, for example. Every loss then counts, whatever
+    // the use is.
     if !usage.hides_findings {
         return false;
     }
@@ -79,8 +80,10 @@ fn saves_often(redis: &Redis) -> bool {
         && redis.server.config.saves().iter().any(is_frequent)
 }
 
-/// Returns the use that the config file states, if any. An entry of the config file matches a Redis
-/// of that name in every manifest file, so it is ignored for a Redis that is only for development.
+/// Returns the use that the config file states, if any.
+///
+/// It is ignored for a Redis that is only for development. An entry such as `redis: store` matches
+/// by name in every manifest file, so it would also hit the `redis` of `compose.dev.yaml`.
 fn stated_use(usage: &RedisUsage) -> Option<Use> {
     if usage.is_stated() && usage.development.is_none() { usage.kind() } else { None }
 }
@@ -116,7 +119,8 @@ fn must_keep_data(context: &SymptomContext<'_>, event: Event) -> bool {
     match stated_use(context.facts.usage) {
         Some(Use::Store) => true,
         Some(Use::Queue) => {
-            // A disruptive event stops or cordons nodes.
+            // A queue must survive everyday events and a full memory. It need not survive events
+            // that stop or cordon nodes, or that run only on request (opt-in).
             let is_routine = !event.spec().disrupts_nodes && !event.is_opt_in();
             is_routine || context.observation.filled(FilledResource::Memory)
         }
@@ -163,12 +167,14 @@ fn emphasize_for_use(usage: &RedisUsage, purpose: &RedisPurpose, draft: &mut Fin
     let is_cache = purpose.kind == Use::Cache;
     let is_observed = draft.finding.basis == Basis::Observed;
 
-    // An observed loss of a queue or a store is not raised here: its impact depends on the event.
-    if stated_use(usage).is_some() && (is_cache || !is_observed) {
+    // The lack of something that a stated use needs is a failure. The exception is a loss that a
+    // run has seen in a queue or a store: `symptom_impact` has already judged that by its event.
+    let is_judged_by_event = is_observed && !is_cache;
+    if stated_use(usage).is_some() && !is_judged_by_event {
         draft.raise(FindingImpact::Failure, FactSource::Written);
     }
     if draft.impact == FindingImpact::Risk {
-        // The impact stays the same. This only records how the use is known.
+        // Raising to the same impact only adds the source, which records how certain the use is.
         draft.raise(FindingImpact::Risk, purpose.source());
     }
 
@@ -194,7 +200,9 @@ fn is_harmless(facts: &ManifestFacts<'_>, draft: &FindingDraft) -> bool {
 
     match draft.impact {
         FindingImpact::Unknown => return false,
-        // The manifests set out to keep the data. Only the user can say that it may be lost.
+        // A failure means that the manifests try to keep the data and do not manage to. That is
+        // harmless only if the user has stated that Redis is a cache. An inferred use is not
+        // enough.
         FindingImpact::Failure => return is_about_cached_data && usage.is_stated(),
         FindingImpact::Risk if is_cache_left_behind => return true,
         FindingImpact::Risk | FindingImpact::Hint => {}
@@ -204,6 +212,8 @@ fn is_harmless(facts: &ManifestFacts<'_>, draft: &FindingDraft) -> bool {
         // The name of its file, folder or profile says that this Redis is only for development.
         true
     } else if usage.development.is_some() {
+        // The signs of development are weaker, so findings about security, for example, still
+        // count.
         is_about_data
             || draft.category == Category::CacheNeed
             || draft.is_from_rule(&too_few_sentinels::RULE)
@@ -214,7 +224,8 @@ fn is_harmless(facts: &ManifestFacts<'_>, draft: &FindingDraft) -> bool {
     }
 }
 
-/// Whether the manifests have a setting or a volume that this loss makes useless.
+/// Whether the manifests show an intention to keep the data, which this loss defeats. An example is
+/// `appendonly yes` without a volume.
 fn tries_to_keep_data(facts: &ManifestFacts<'_>, loss: &FindingDraft) -> bool {
     let server = &facts.redis.server;
 
@@ -225,19 +236,22 @@ fn tries_to_keep_data(facts: &ManifestFacts<'_>, loss: &FindingDraft) -> bool {
         .map(|object| object.place_of(&format!("{}/image", server.id.pointer)));
     let setting_place = server.config.setting("appendonly").map(|setting| &setting.place);
     let is_image_default = !server.id.image.is_official() && setting_place == image_place.as_ref();
-    let turns_append_only_on = server.config.is_on("appendonly", false) && !is_image_default;
+    let is_on_by_default = false;
+    let turns_append_only_on =
+        server.config.is_on("appendonly", is_on_by_default) && !is_image_default;
     if turns_append_only_on || facts.may_set(server, &["appendonly yes"]) {
         return true;
     }
 
+    // A volume keeps the snapshots even without `appendonly`, so this loss does not defeat it.
     if loss.is_from_rule(&snapshot_only::RULE) {
         return false;
     }
     facts.redis.data.volume.outlives_the_pod() || facts.intended_claim(server).is_some()
 }
 
-/// Replaces the advice to turn the append-only file on if the manifests restore a backup, which
-/// Redis would then ignore.
+/// Replaces the advice to turn the append-only file on, if the manifests restore a backup from a
+/// snapshot. With `appendonly yes`, Redis would ignore that snapshot.
 fn keep_restore_working(usage: &RedisUsage, finding: &mut Finding) {
     if let Some(restore) = &usage.restore
         && !restore.converts_snapshot
@@ -289,8 +303,8 @@ pub(crate) fn merge_loss_findings(verdict: &mut Verdict) {
 /// has both a temporary volume and only snapshots, and all these findings are warnings.
 fn merge_into_volume_finding(losses: Vec<&mut Finding>) {
     let are_all_warnings = losses.iter().all(|loss| loss.severity == Severity::Warning);
-    let has_loss_at_kill = losses.iter().any(|loss| loss.id == snapshot_only::RULE.id);
-    if !are_all_warnings || !has_loss_at_kill {
+    let has_only_snapshots = losses.iter().any(|loss| loss.id == snapshot_only::RULE.id);
+    if !are_all_warnings || !has_only_snapshots {
         return;
     }
     let Some(volume_loss) = losses.iter().find(|loss| loss.id != snapshot_only::RULE.id) else {
@@ -301,6 +315,7 @@ fn merge_into_volume_finding(losses: Vec<&mut Finding>) {
     merged
         .text
         .push_str(" A kill loses the writes since the last snapshot, because appendonly is off.");
+    // Each copy keeps its own events. Reports show equal findings as one.
     for loss in losses {
         *loss = Finding { events: loss.events.clone(), ..merged.clone() };
     }

@@ -51,6 +51,7 @@ fn explain_node_outside_cluster(
 
 /// Explains why the test run had to form the cluster: there is no set-up, or the set-up failed.
 pub(super) fn explain_formed_by_run(context: &SymptomContext<'_>) -> Option<Explanation> {
+    // This is the state of the servers once the cluster was formed, before any disruption.
     let view = &context.observation.before.view;
     let outcome = format!(
         "the run formed it as an administrator would, with {} masters and {} replicas",
@@ -62,7 +63,8 @@ pub(super) fn explain_formed_by_run(context: &SymptomContext<'_>) -> Option<Expl
         return Some(context.explain(why).at(context.place_of_setting("cluster-enabled")));
     };
 
-    // The set-up may also run in the pods of the servers, so all other workloads are searched next.
+    // Prefer a workload without servers. But the set-up may also run in the pod of a server, so
+    // fall back on all workloads.
     let setup = setup_candidates(context.facts)
         .chain(context.facts.objects.manifests.workloads())
         .find(|setup| setup.object.name() == job_name)?;
@@ -135,6 +137,8 @@ fn source_of_failure(
     let waits_for_confirmation =
         log.lines.last().is_some_and(|line| line.contains("type 'yes' to accept"));
     if waits_for_confirmation {
+        // `redis-cli` asked a question that nothing answered. The report completes this text to
+        // "This assumes that it is not run by hand in a terminal".
         return FactSource::inferred("it is not run by hand in a terminal");
     }
     FactSource::Observed
@@ -164,8 +168,8 @@ fn unreachable_host(log: &ContainerLog) -> Option<&str> {
     address.split(':').next()
 }
 
-/// Makes the script of a Job wait for the last node of its `--cluster create`. A StatefulSet starts
-/// that node last.
+/// Inserts a line into the script of a Job, so that it waits for the last node of its
+/// `--cluster create`. A StatefulSet starts that node last.
 fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let job = facts
         .objects
@@ -173,6 +177,7 @@ fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
         .of_kind("Job")
         .find(|job| job.key().to_string() == finding.subject)?;
     let (pointer, script) = find_create_script(&Workload::of(job)?)?;
+    // A line can only be inserted into a script that is a YAML block of several lines.
     if !script.contains('\n') {
         return None;
     }

@@ -57,7 +57,8 @@ const COMMON_SETTINGS: &[&str] = &[
 const DATA_SETTINGS: &[&str] =
     &["appendonly", "dir", "dbfilename", "maxmemory", "replicaof", "slaveof"];
 
-/// Predicts the first three cases from the manifests alone.
+/// Predicts from the manifests alone that the path is wrong, that no argument names the file, or
+/// that its volume is not mounted. An unused ConfigMap is left to [`explain_loose_end`].
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     explain_missing_file(facts)
         .or_else(|| explain_file_not_passed(facts))
@@ -68,6 +69,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
     let server = &context.facts.redis.server;
+    // The prediction below is about this Redis, but another server may have crashed.
     if context.server().id != server.id {
         return None;
     }
@@ -126,16 +128,21 @@ fn explain_loose_end(facts: &ManifestFacts<'_>, loose_end: &LooseEnd<'_>) -> Opt
 /// Explains a mounted config file that no argument of Redis names.
 fn explain_file_not_passed(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let includes_are_unknown = facts.known_setting_or("include", "").is_none();
-    if !server.config.files.is_empty() || includes_are_unknown {
+    let reads_a_file = !server.config.files.is_empty();
+    // If the value of `include` is only known at run time, it may name the mounted file.
+    let includes_are_unknown = facts.known_setting_or("include", /* default */ "").is_none();
+    if reads_a_file || includes_are_unknown {
         return None;
     }
     let explanation = explain_unread_file(facts, server, "no argument names it")?;
 
-    // A start script may hand Redis the file in a way that we cannot follow.
-    if facts.may_run(server, has_conf_argument) || !server.config.missing.is_empty() {
+    // A start script may hand Redis the file in a way that we cannot follow, for example by copying
+    // it to another path first.
+    let is_given_another_path = !server.config.missing.is_empty();
+    if facts.may_run(server, has_conf_argument) || is_given_another_path {
         return None;
     }
+    // The finding is less certain for an unofficial image, which may start Redis in its own way.
     Some(explanation.with_fact_source(ManifestFacts::image_source(server)))
 }
 
@@ -154,10 +161,11 @@ fn explain_unread_file(
     files.retain(|file| is_config_file(&file.path, &file.content));
     let first_file = files.first()?;
 
-    // `--include` and standard input leave `config_file` empty, although Redis reads the file.
+    // Redis may read a file although `INFO` reports no `config_file`. One way is `--include FILE`.
     if facts.may_run(server, |command| command.contains_words("include")) {
         return None;
     }
+    // Another is standard input. Then the server's settings come from the lines of that file.
     for file in &files {
         let is_read = server.config.files.contains(&file.path)
             || all_settings(server).any(|setting| file.has_line(&setting.place));
@@ -166,12 +174,12 @@ fn explain_unread_file(
         }
     }
 
-    // The rule's usual fix has general cautions about the data. They are not needed if we can build
-    // the edit that adds the argument, because the cautions that apply are derived from that edit.
+    // A setting such as `dir` can lose data when it first takes effect, so the fix needs a caution.
+    // If we can build the edit that adds the argument, the report derives exact cautions from that
+    // edit. Otherwise we use the rule's usual fix, which has general ones.
     let endangers_data = sets_any(&first_file.content, DATA_SETTINGS);
-    let needs_cautions =
-        endangers_data && facts.insert_first_argument(server, &first_file.path).is_none();
-    let advice = if needs_cautions {
+    let can_build_edit = || facts.insert_first_argument(server, &first_file.path).is_some();
+    let advice = if endangers_data && !can_build_edit() {
         RULE.fix
     } else {
         "Pass the file as the first argument of `redis-server`."
@@ -272,7 +280,8 @@ fn explain_unmounted_volume(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 fn explain_missing_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let (path, argument_place) = server.config.missing.first()?;
-    if !path.starts_with('/') || path.contains('$') || facts.is_compose(server) {
+    let is_exact_path = path.starts_with('/') && !path.contains('$');
+    if !is_exact_path || facts.is_compose(server) {
         return None;
     }
     let (folder, file_name) = path.rsplit_once('/')?;
@@ -300,19 +309,24 @@ fn explain_missing_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         facts.blame_redis(why).at(argument_place.clone()).fix(format!("Pass {meant_path}."))
     };
 
-    // A `FactSource` says how certain the failure is, and `max` picks the less certain of two.
+    // The failure is less certain if a script may create the file, or if the image is unofficial.
     let script_source = FactSource::written_if(!has_start_script, "no script makes that file");
-    Some(explanation.mark_as_failure(script_source.max(ManifestFacts::image_source(server))))
+    let least_certain_source = script_source.max(ManifestFacts::image_source(server));
+    Some(explanation.mark_as_failure(least_certain_source))
 }
 
-/// Returns the path of a mounted config file that has the folder or the name of the missing one.
+/// Returns the path of a mounted config file that was probably meant instead of the missing one.
+///
+/// For a missing `/conf/redis.conf`, that is a file in the same folder, such as
+/// `/conf/master.conf`, or one with the same name, such as `/etc/redis/redis.conf`.
 fn find_meant_file(
     facts: &ManifestFacts<'_>,
     container: &Container<'_>,
     missing_path: &str,
 ) -> Option<String> {
     let (missing_folder, missing_name) = missing_path.rsplit_once('/')?;
-    // A volume whose content we do not know may have the file.
+    // If the missing path is on a volume whose content we do not know, the file may be there after
+    // all. Then a file of that name in another folder shows no mistake.
     let may_exist = is_on_volume(container, missing_path);
 
     for file in facts.objects.mounted_files(container) {
@@ -334,9 +348,11 @@ fn trial_repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit
         return None;
     }
     let missing_file = server.config.missing.first();
+    // If an argument names a file that does not exist, this is the folder where Redis looks for it.
     let missing_folder =
         missing_file.and_then(|(path, _)| path.rsplit_once('/')).map(|(folder, _)| folder);
 
+    // If a config file is mounted, pass it, unless an argument already names another path.
     let mounted_files = facts.objects.mounted_files(&container);
     if let Some(file) = mounted_files.iter().find(|file| is_config_file(&file.path, &file.content))
     {
@@ -346,6 +362,7 @@ fn trial_repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit
         return Some(vec![facts.insert_first_argument(server, &file.path)?]);
     }
 
+    // Otherwise mount the volume that has one.
     let config = find_unmounted_config(facts, &container.workload)?;
     let folder = missing_folder.unwrap_or("/config");
     let mount = serde_json::json!({"name": config.volume_name, "mountPath": folder});
@@ -355,7 +372,8 @@ fn trial_repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit
         return Some(vec![add_mount]);
     }
 
-    if !server.config.files.is_empty() {
+    let reads_another_file = !server.config.files.is_empty();
+    if reads_another_file {
         return None;
     }
     let add_argument = facts.insert_first_argument(server, &format!("{folder}/{}", config.path))?;
@@ -366,6 +384,7 @@ fn all_settings(server: &Server) -> impl Iterator<Item = &Setting> {
     server.config.names().flat_map(|name| server.config.settings(name))
 }
 
+/// Like [`is_redis_config`], but also rules out a shell script by its name.
 fn is_config_file(path: &str, content: &str) -> bool {
     !path.ends_with(".sh") && is_redis_config(content)
 }

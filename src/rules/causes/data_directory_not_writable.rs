@@ -1,7 +1,8 @@
 //! Rule: Redis is not permitted to write to its data directory.
 //!
-//! The files can show three reasons: Redis runs as a user that does not own the volume, the root
-//! file system is read-only, or the entry point of Redis 8 leaves a new disk to root.
+//! The manifests can show three reasons: Redis runs as a user that does not own the volume, the
+//! root file system is read-only, or the image of Redis 8 leaves a new disk owned by the user root.
+//! [`explain_lost_and_found`] describes the last one.
 
 use crate::{
     manifest::{
@@ -55,6 +56,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let why = "Redis cannot write to its data directory";
     let explanation =
         Explanation { reported_cause: crash_cause, ..context.explain(why).quote(line.as_str()) };
+    // At an upgrade, the Redis that could not save is the old one, which is already deployed. A
+    // change to the new manifests would not rescue its data.
     if context.shard_with_loss_at_upgrade().is_some() {
         return Some(explanation.fix(
             "The old Redis cannot save. Before the rollout, copy its data with `redis-cli --rdb \
@@ -68,11 +71,13 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 /// Returns the log that would show a failed save, or `None` if the symptom does not suggest one.
 fn log_of_failed_server<'a>(context: &SymptomContext<'a>) -> Option<&'a ContainerLog> {
+    // If a restart lost writes, the process that was stopped may have failed to save them.
     if context.shard_with_loss_at_restart().is_some() {
         return context.old_log();
     }
 
     let has_crashed = context.has_problem(&[ProblemKind::Crash]) && context.is_down();
+    // After a failed save, Redis refuses writes with the error `MISCONF`.
     if has_crashed || context.write_error_with_code("MISCONF").is_some() {
         context.logs().rfind(|log| !log.lines.is_empty())
     } else {
@@ -87,13 +92,15 @@ fn add_fix(
     data: &Data,
     log_line: &str,
 ) -> Explanation {
-    if log_line.contains("Read-only") || data.volume == Volume::Container {
+    let is_on_no_volume = data.volume == Volume::Container;
+    if log_line.contains("Read-only") || is_on_no_volume {
         return explanation.at(data.place.clone()).fix(MOUNT_FIX);
     }
     if let Some(advice) = missing_folder_advice(context, &data.dir) {
         return explanation.at(data.place.clone()).fix(advice);
     }
     if let Some(prediction) = explain_lost_and_found(context.facts) {
+        // The run has confirmed this prediction, so word it as a fact.
         return Explanation {
             why: prediction.why.replacen("would not be", "is not", 1),
             place: prediction.place,
@@ -117,6 +124,8 @@ fn add_fix(
              `fsGroup` does not help here.",
         );
     }
+
+    // The rule's usual fix applies: set `fsGroup`.
     explanation
 }
 
@@ -125,8 +134,9 @@ fn add_fix(
 pub(super) fn missing_folder_advice(context: &SymptomContext<'_>, path: &str) -> Option<String> {
     let service = context.facts.objects.get(&context.server().id.workload)?;
     let lifecycle = service.compose_lifecycle()?;
+    let mounts_of_missing_folders = &lifecycle.root_folders;
     let folder =
-        lifecycle.root_folders.iter().find(|folder| Path::new(path).starts_with(folder))?;
+        mounts_of_missing_folders.iter().find(|folder| Path::new(path).starts_with(folder))?;
     Some(format!(
         "Create the folder that is bound to {folder}, and give it to the user of Redis. On Linux, \
          Docker creates a missing one for root."
@@ -145,6 +155,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let server = &facts.redis.server;
     if facts.is_compose(server) {
+        // A Compose service is read as a pod, in which its `user` has become `runAsUser`.
         let differs_from_image = user != IMAGE_USER && server.id.image.is_official();
         if !differs_from_image || !facts.is_persistent() {
             return None;
@@ -178,11 +189,15 @@ fn explain_read_only_root(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
+    // Even without a mount in the manifests, the directory may be off the root file system.
     let image = &facts.redis.server.id.image;
     let top_folder = data.dir.split('/').nth(1);
     let is_on_root = match top_folder {
+        // An image that declares `VOLUME /data` gets a writable volume there.
         Some("data") => image.declares_data_volume() == Some(false),
+        // For example, `/dev/shm` is a file system of its own.
         Some("dev") => false,
+        // We do not know which volumes an unofficial image declares.
         _ => image.is_official(),
     };
     if !is_on_root {
@@ -190,6 +205,7 @@ fn explain_read_only_root(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let (append_only, saves_snapshots) = facts.persistence()?;
+    // Such a volume, for example at `/data/appendonlydir`, may hold the append-only files.
     let has_volume_in_subfolder = !data.below.is_empty();
     let effect = if append_only && !has_volume_in_subfolder {
         "it would not start"
@@ -205,7 +221,10 @@ fn explain_read_only_root(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     Some(facts.blame_field(FIELD, why).fix(MOUNT_FIX))
 }
 
-/// Explains a new disk that the entry point of Redis 8 leaves to root, because it has `lost+found`.
+/// Explains a new disk that stays owned by root, so that Redis cannot write to it.
+///
+/// The entry point of Redis 8 gives the data directory to the user of Redis only if the directory
+/// holds nothing else. But a new ext4 disk has the folder `lost+found` at its top.
 fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
@@ -222,6 +241,7 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         _ => return None,
     };
 
+    // With `runAsUser`, the entry point plays no part. A `subPath` does not contain `lost+found`.
     let sets_user = facts.field_value("securityContext/runAsUser").is_some();
     let mounts_sub_path = workload.object.at(&format!("{}/subPath", data.mount)).is_some();
     if sets_user || mounts_sub_path {
@@ -231,6 +251,7 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
+    // This is `None` if the pod has an `fsGroup`, or does not use the entry point of Redis 8.
     let group = facts.needed_fs_group()?;
     let writes_to_top_of_disk = data.dir == data.mount_path && facts.is_persistent();
     let storage_class = facts.objects.named("StorageClass", /* namespace */ "", class_name);
@@ -249,7 +270,7 @@ fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
 /// Whether the command changes permissions or deals with `lost+found`.
 fn prepares_disk(command: &ScriptCommand) -> bool {
-    // The search is by words, and `+` separates two words.
+    // `contains_words` splits at `+`, so "lost found" matches `rm -r /data/lost+found`.
     changes_permissions(command) || command.contains_words("lost found")
 }
 
@@ -260,7 +281,8 @@ fn changes_permissions(command: &ScriptCommand) -> bool {
         .any(|program| command.program() == *program || command.has_argument(program))
 }
 
-/// Whether a script starts Redis. The entry point gives up root only if it starts Redis itself.
+/// Whether a script starts Redis. Then Redis stays root and can write to the disk, because the
+/// entry point switches to another user only if it starts Redis itself.
 fn starts_by_script(facts: &ManifestFacts<'_>) -> bool {
     // The scripts of the init containers come first.
     let scripts = facts.scripts(&facts.redis.server);

@@ -1,4 +1,7 @@
 //! Rule: the data directory is on no volume, so its files are lost with the container.
+//!
+//! A *claim* is a PersistentVolumeClaim. A StatefulSet makes one for each pod from a *claim
+//! template*.
 
 use crate::{
     manifest::{Edit, FactSource, Workload, roles::Volume},
@@ -59,14 +62,16 @@ fn claim_name<'a>(workload: &Workload<'a>, volume_name: &'a str) -> Option<&'a s
     }
 }
 
-/// Predicts that loss from the manifests alone. It counts as a failure if the pod has a claim that
-/// seems meant for the data.
+/// Predicts from the manifests alone that a restart loses the data. That is a risk, or a failure if
+/// the pod has a claim that seems meant for the data: one that is mounted at another path, or not
+/// at all.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
     let container = facts.container(server)?;
     let (append_only, saves_snapshots) = facts.persistence()?;
-    if data.volume != Volume::Container || facts.redis.unknown_dir.is_some() {
+    let is_on_no_volume = data.volume == Volume::Container && facts.redis.unknown_dir.is_none();
+    if !is_on_no_volume {
         return None;
     }
 
@@ -75,18 +80,21 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
             format!("the claim keeps nothing: the data directory {} is on no volume", data.dir);
         let explanation =
             facts.blame_redis(why).at(container.workload.object.place_of(&mount_path_pointer));
-        let needs_files = (append_only || saves_snapshots) && !facts.redis.replicates;
-        if needs_files {
+        // The misplaced claim is a failure if Redis writes files and no replica has a copy.
+        let writes_files = append_only || saves_snapshots;
+        if writes_files && !facts.redis.replicates {
             return Some(explanation.mark_as_failure(facts.settings_source()));
         }
         return Some(explanation);
     }
 
-    // Without an append-only file, the loss counts only if the data may matter and no replica has a
-    // copy. It may matter if clients need it, or if a Redis of unknown use saves snapshots.
-    let data_may_matter =
-        facts.usage.needs_data() || (saves_snapshots && facts.usage.kind().is_none());
-    if !append_only && (!data_may_matter || facts.redis.replicates) {
+    // `usage` says how the clients use this Redis. A queue or a store needs its data. If the use is
+    // unknown, snapshots suggest that the data matters.
+    let is_use_unknown = facts.usage.kind().is_none();
+    let data_may_matter = facts.usage.needs_data() || (saves_snapshots && is_use_unknown);
+    let is_only_copy = !facts.redis.replicates;
+    let is_worth_reporting = append_only || (data_may_matter && is_only_copy);
+    if !is_worth_reporting {
         return None;
     }
 
@@ -138,6 +146,7 @@ fn mount_existing_claim(
     }
 
     let mut edits = vec![mount_at_data_directory(facts, volume_name)?];
+    // A rolling update would start a second Redis on the claim.
     edits.extend(facts.set_recreate_strategy());
     edits.extend(facts.set_fs_group());
     Some(edits)
@@ -148,6 +157,7 @@ fn mount_new_claim(facts: &ManifestFacts<'_>, workload: &Workload<'_>) -> Option
     if facts.is_compose(server) {
         return None;
     }
+    // Take the first name that the pod does not use yet.
     let volume_name = ["data", "redis-data"]
         .into_iter()
         .find(|name| workload.volume(name).is_none() && workload.claim_template(name).is_none())?;

@@ -54,18 +54,20 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return Some(explain_left_on_node(context, directory, volume_name));
     }
 
+    // Name the storage, or give up if this storage should have survived the event.
     let is_pod_replaced = is_pod_replaced(view, old_master, event_destroys);
     let volume = persistence.volume.as_ref().and_then(|name| workload.volume(name));
     let is_ephemeral = volume.as_ref().is_some_and(|(_, volume)| volume["ephemeral"].is_object());
     let storage_description = match persistence.storage {
         StorageKind::HostPath if has_moved => "a directory of its node (hostPath)",
+        // A reboot of the node keeps the pod, but clears its memory.
         StorageKind::Memory if is_pod_replaced || event_destroys == Destroys::Memory => {
             "an emptyDir in memory"
         }
-        // Any other volume lasts as long as its pod.
+        // The remaining kinds of storage are lost only with the pod.
         _ if !is_pod_replaced => return None,
-        // A Compose service runs as a pod. There an emptyDir replaces the container's own files or
-        // an anonymous volume.
+        // The test runs a Compose service as a pod, in which an emptyDir stands for the container's
+        // own files or for an anonymous volume. Name what the user has in the Compose file.
         StorageKind::EmptyDir if workload.object.has_data_in_container() => "on no volume",
         StorageKind::EmptyDir if workload.object.is_of_compose() => "an anonymous volume",
         StorageKind::EmptyDir => "an emptyDir",
@@ -75,7 +77,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
     let unused_claim_note = context.facts.unused_claim_note(context.server());
     let why = format!("the data directory {directory} is {storage_description}{unused_claim_note}");
-    // A Compose service may mount a volume for its data while Redis writes elsewhere.
+    // For example, a Compose service mounts `redis-data:/var/lib/redis`, but Redis writes to
+    // `/data`.
     if let Some((path, place)) = workload.object.misplaced_volume() {
         let why = format!("{why}; the volume for the data is mounted at {path}");
         return Some(
@@ -88,14 +91,17 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 /// Whether the old master's pod, and with it the pod's volumes, no longer serves the data.
 ///
-/// The event alone does not decide that: a failover only stops and starts a Compose container.
+/// The kind of event alone does not decide that. For example, a test of failover only stops and
+/// starts a Compose container, which keeps its volumes.
 fn is_pod_replaced(view: &HealthView, old_master: &Member, event_destroys: Destroys) -> bool {
+    // A member's `uid` identifies its pod, and its `run_id` its process.
     let mut in_old_pod = view.members.iter().filter(|member| member.uid == old_master.uid);
     let Some(member) = in_old_pod.find(|member| member.container == old_master.container) else {
         return true;
     };
 
-    // An old pod may still be listed: on a lost node, or beside a renamed workload.
+    // The old pod is still listed, but may be out of use: it can be on a lost node, or belong to a
+    // workload that was renamed. It is in use if Redis has started again in it.
     let has_restarted_in_place = !member.terminating && member.run_id != old_master.run_id;
     event_destroys == Destroys::Pod && !has_restarted_in_place
 }
@@ -139,6 +145,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     }
 
     let writes_files = append_only || saves_snapshots;
+    // A misplaced volume is one that a Compose service mounts for its data at the wrong path.
     if let Some((path, place)) = facts.redis_workload()?.misplaced_volume()
         && writes_files
     {
@@ -150,6 +157,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 
     let is_temporary =
         matches!(data.volume, Volume::EmptyDir { .. }) && facts.redis.unknown_dir.is_none();
+    // `usage` says how the clients use this Redis: as a cache, a queue or a store.
     let is_use_unknown = facts.usage.kind().is_none();
     let snapshots_may_matter = saves_snapshots && is_use_unknown;
     let data_may_matter = append_only || snapshots_may_matter || facts.usage.needs_data();
@@ -171,6 +179,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     );
 
     let explanation = facts.blame_redis(why).at(place);
+    // A claim that the pod declares but does not mount suggests that the data was meant to last.
     if facts.unmounted_claim(server).is_some() {
         return Some(
             explanation.mark_as_failure(FactSource::inferred("that volume is meant for the data")),
@@ -189,7 +198,8 @@ pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>
     if object.is_of_compose() {
         return object.edits_for_named_volume(&data.dir, facts.objects.root);
     }
-    // A claim is left as it is, because only the cluster knows which node has its data.
+    // This rule also reports a claim that is bound to a hostPath. That is left as it is, because
+    // only the cluster knows which node has its data.
     if matches!(data.volume, Volume::Claim { .. } | Volume::Template { .. }) {
         return None;
     }

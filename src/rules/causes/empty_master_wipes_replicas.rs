@@ -44,25 +44,30 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
 /// Explains writes that a restart lost in a test run, although a replica had them. If another rule
 /// knows why the master lost its data, the explanation begins with that cause.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    // The rule applies only if writes were lost and a master has restarted.
     context.shard_with_loss_at_restart()?;
+
+    // Either a replica's log or its state can show that it copied the restarted master.
     let old_master = context.affected_member()?;
     let resync_line = find_resync_line(context, old_master);
-    if resync_line.is_none() && !replica_follows_restarted_master(context, old_master) {
+    let replica_copied_master =
+        resync_line.is_some() || replica_follows_restarted_master(context, old_master);
+    if !replica_copied_master {
         return explain_promoted_empty_replica(context);
     }
 
     let why = "the master restarted without its data, and the replicas that had it were wiped by \
                a full resync";
     let explanation = match find_root_cause(context) {
-        Some((rule, cause)) => {
-            let cause_fix = cause.fix.as_deref().unwrap_or(rule.fix);
+        Some((rule, root_cause)) => {
+            let cause_fix = root_cause.fix.as_deref().unwrap_or(rule.fix);
             let fix =
                 format!("{cause_fix} Or delay the master's restart until a replica is promoted.");
             Explanation {
-                why: format!("{}; so {why}", cause.why),
-                reported_cause: Some(cause.cause()),
+                why: format!("{}; so {why}", root_cause.why),
+                reported_cause: Some(root_cause.cause()),
                 fix: Some(fix),
-                ..cause
+                ..root_cause
             }
         }
         None => context.explain(why),
@@ -74,6 +79,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 /// pod, and was promoted before it had synced.
 fn explain_promoted_empty_replica(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard_with_lost_writes()?;
+    // This is the pod of the master from which the test read its writes back after the event.
     let pod = &shard.read_back.as_ref()?.pod;
     let (promoted, _) = context.view().masters().find(|(master, _)| master.pod == *pod)?;
     let before = &context.observation.before.view;
@@ -101,7 +107,8 @@ fn explain_promoted_empty_replica(context: &SymptomContext<'_>) -> Option<Explan
 
 /// Whether the manifests turn the append-only file on, or do not show that it is off.
 fn may_have_append_only_file(context: &SymptomContext<'_>, server: &Server) -> bool {
-    // A start is hidden if the manifests do not show all of it, so it may change any setting.
+    // A start is hidden if the manifests do not show all of it, as with a script inside the image.
+    // Such a script may change any setting.
     let mut all_redis = context.facts.roles.redis.iter();
     let has_hidden_start =
         all_redis.any(|redis| redis.server.id == server.id && redis.hidden_start.is_some());
@@ -138,8 +145,8 @@ fn find_root_cause(context: &SymptomContext<'_>) -> Option<(&'static CauseRule, 
         .find_map(|rule| Some((rule, (rule.confirm)(context)?)))
 }
 
-/// Whether a replica that had the data has taken the replication id of a master that started after
-/// the event began.
+/// Whether a replica of the old master, which had the data, later replicates from a master that
+/// started after the event began.
 fn replica_follows_restarted_master(context: &SymptomContext<'_>, old_master: &Member) -> bool {
     let before = &context.observation.before.view;
     for view in context.later_views() {
@@ -173,8 +180,11 @@ fn has_started_as_master(context: &SymptomContext<'_>, master: &Member) -> bool 
     !replicas.any(|(replica, redis)| replica.run_id == master.run_id && redis.link_up)
 }
 
-/// Returns the log line of a full resync by which a replica gave up the old replication id. If the
+/// Returns the log line in which a replica dropped the old master's data in a full resync. If the
 /// replica restarted too, only its log shows that it had the data.
+///
+/// A replication id names one history of the data, and a restarted master has a new one. So the log
+/// must mention the old id, and after that its last full resync must name another.
 fn find_resync_line<'a>(context: &SymptomContext<'a>, old_master: &Member) -> Option<&'a str> {
     let old_id = &old_master.redis()?.replication_id;
     for log in context.observation.logs.iter().filter(|log| log.pod != old_master.pod) {
@@ -206,14 +216,19 @@ fn writes_nothing_to_disk(facts: &ManifestFacts<'_>) -> bool {
         .is_some_and(|(append_only, saves_snapshots)| !append_only && !saves_snapshots)
 }
 
-/// Reports the risk of `check` as one that depends on timing, so that a test run may pass by luck.
-/// The restart races with the failover, unless the start script waits or asks the Sentinels.
+/// Reports the wipe that [`check`] predicts as a matter of timing, which a test run may escape by
+/// luck.
+///
+/// The wipe happens if the master is back before the Sentinels have promoted a replica. A start
+/// script avoids that if it sleeps for longer than `down-after-milliseconds`, or asks the Sentinels
+/// who the master is.
 fn timing_risk(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let explanation = check(facts)?;
     let monitors = facts.sentinels().into_iter().flat_map(|sentinel| &sentinel.monitors);
     let down_after_ms = monitors.map(|monitor| monitor.down_after).max().unwrap_or(0);
 
-    // Init containers do not run again when a container restarts, so only its own script counts.
+    // The container's own script is the last one. Those of the init containers do not count,
+    // because they do not run again when a container restarts.
     let scripts = facts.scripts(&facts.redis.server);
     let own_script = scripts.last()?;
     let avoids_race = own_script.at_start().any(|command| {

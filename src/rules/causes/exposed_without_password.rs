@@ -37,6 +37,7 @@ const GATEWAY_KINDS: [&str; 8] = [
 /// It reads only the manifests.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
+    // `port 0` turns the plain port off. Then a client certificate protects Redis like a password.
     let is_tls_only = server.tls.is_some() && server.port == 0;
     let needs_certificate =
         is_tls_only && server.config.is_on("tls-auth-clients", /* default */ true);
@@ -62,6 +63,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 /// Returns the first exposure of the Redis under test: by one of its Services, or else by its pod.
 fn find_exposure<'a>(facts: &ManifestFacts<'a>) -> Option<Exposure<'a>> {
     let server = &facts.redis.server;
+    // These Services select a single pod of a StatefulSet, such as `redis-0`.
     let pod_services = server.pod_services(facts.objects);
     let services = server.services.iter().chain(pod_services.iter().map(|(_, service)| service));
     for service in services {
@@ -72,6 +74,7 @@ fn find_exposure<'a>(facts: &ManifestFacts<'a>) -> Option<Exposure<'a>> {
         }
     }
 
+    // `check` has already looked at the ports that Compose publishes.
     if facts.is_compose(server) {
         return None;
     }
@@ -141,16 +144,19 @@ fn leads_to(object: &Object, namespace: &str, service_name: &str) -> bool {
         return false;
     }
 
+    // A ServiceExport has no field for its Service. It exports the one that has its own name.
     let is_in_namespace = object.namespace() == namespace;
     if kind == "ServiceExport" && is_in_namespace && object.name() == service_name {
         return true;
     }
 
-    // A route in another namespace must name the namespace of the Service too.
+    // Each kind of route has its own schema, so search all fields of the spec.
     let spec = &object.json["spec"];
     if !any_field(spec, &|key, text| names_service(key, text, service_name)) {
         return false;
     }
+
+    // A route in another namespace must name the namespace of the Service too.
     is_in_namespace || any_field(spec, &|key, text| names_namespace(key, text, namespace))
 }
 

@@ -262,8 +262,8 @@ pub(super) const RULES: &[CauseRule] = &[
     warning_event::RULE,
 ];
 
-/// Returns the problems that the image tags alone show, each with its rule. `old` is the Redis that
-/// an upgrade replaces.
+/// Returns the problems that the image tags alone show, each with its rule. If the run tests an
+/// upgrade, `old` is the Redis that the upgrade replaces.
 pub(super) fn predict_from_image_tags(
     facts: &ManifestFacts<'_>,
     old: Option<&Redis>,

@@ -1,11 +1,10 @@
 //! Rule: the kernel kills a container that exceeds its memory limit.
 //!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `predict` finds the risk in the manifests alone, `check` adds a risk that
-//! only the command `check` reports, and `repair` returns the edits that remove the cause.
+//! The rule covers three cases: Redis outgrows the limit when it is full, a container is killed for
+//! any other use of memory, or the limit is misspelt as `512m` for `512Mi`.
 //!
-//! The event is the disruption that a run tests. A member is a Redis or Sentinel container in a
-//! run. A [`FactSource`] says how certain a finding is. A hint is a finding of low severity.
+//! `confirm` explains a symptom that a test run has seen, `predict` finds the risk in the manifests
+//! alone, and `repair` returns the edits that remove the cause.
 
 use crate::{
     manifest::{Edit, FactSource, applications::Use},
@@ -41,14 +40,17 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
 const LIMIT_FIELD: &str = "resources/limits/memory";
 const MEBIBYTE: u64 = 1 << 20;
 
-/// A limit with the suffix `m` and at most this many digits is taken for a misspelt `Mi`.
+/// A limit with the suffix `m` and at most this many digits, such as `512m`, is taken for a
+/// misspelt `Mi`. To Kubernetes, `m` means thousandths of a byte.
 const MAX_MILLIBYTE_DIGITS: usize = 6;
 
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    // The test filled Redis with data, and its measurements show that the limit is too low.
     if let Some(capacity) = context.capacity_at_limit(CapacityLimit::Memory) {
         return explain_full_redis(context, capacity);
     }
 
+    // The test filled Redis with data, and Redis was killed and did not come back.
     let observation = context.observation;
     let stays_down_after_kill =
         observation.is_oom_killed() && matches!(context.symptom.kind, SymptomKind::NotRecovered(_));
@@ -59,8 +61,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     explain_killed_container(context)
 }
 
-/// Explains an event that filled Redis and showed that the data does not fit into the memory limit.
-/// `capacity` holds the measurements of that event.
+/// Explains that the data of a full Redis does not fit into the memory limit. `capacity` has the
+/// sizes that the test measured when it filled Redis.
 fn explain_full_redis(context: &SymptomContext<'_>, capacity: &Capacity) -> Option<Explanation> {
     let limit = capacity.memory_limit_bytes?;
     let was_killed = context.observation.is_oom_killed();
@@ -68,6 +70,7 @@ fn explain_full_redis(context: &SymptomContext<'_>, capacity: &Capacity) -> Opti
 
     let explanation =
         add_sizes_and_fix(context.explain(outcome), context.facts, capacity.maxmemory_bytes, limit);
+    // The kernel may kill only the child process that Redis forks to save its data.
     let killed_child_line = context.observation.logged(Logged::ChildKilled);
     Some(explanation.quote(killed_child_line).predicted_if(!was_killed))
 }
@@ -116,8 +119,10 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
         return Vec::new();
     }
 
+    // Without a sign that this Redis fills up or must keep its data, the warning is only a hint.
+    let is_queue_or_store = facts.usage.kind().is_some_and(|kind| kind != Use::Cache);
     let is_likely_to_matter = maxmemory.is_some()
-        || facts.usage.kind().is_some_and(|kind| kind != Use::Cache)
+        || is_queue_or_store
         || super::memory_unbounded::is_expected_to_fill(facts);
     let explanation =
         add_sizes_and_fix(facts.blame_redis("Redis may be OOM-killed"), facts, maxmemory, limit);
@@ -133,7 +138,7 @@ fn add_sizes_and_fix(
 ) -> Explanation {
     let half_limit_mib = limit / 2 / MEBIBYTE;
     let (sizes, fix) = if let Some(bytes) = maxmemory {
-        // Dividing by half a mebibyte doubles the amount.
+        // This is twice `maxmemory` in mebibytes, rounded up.
         let double_maxmemory_mib = bytes.div_ceil(MEBIBYTE / 2);
         let sizes = format!(
             "maxmemory is {} and the memory limit is {}",
@@ -154,7 +159,10 @@ fn add_sizes_and_fix(
         (sizes, fix)
     };
 
-    let server = facts.server(&explanation.subject, &facts.redis.server.id.name);
+    // Point at the limit in the workload that the explanation blames.
+    let blamed_workload = &explanation.subject;
+    let container_name = &facts.redis.server.id.name;
+    let server = facts.server(blamed_workload, container_name);
     let place = facts.place_of_field(server, LIMIT_FIELD);
     let why = format!("{} when it is full: {sizes}", explanation.why);
     Explanation { why, ..explanation }.at(place).fix(fix)
@@ -169,6 +177,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 
     let limit = facts.redis.memory_limit(facts.objects)?;
     let Some(maxmemory) = facts.redis.maxmemory()? else {
+        // `maxmemory` is known not to be set.
         let half_limit_mib = limit / 2 / MEBIBYTE;
         return facts.set_redis_setting("maxmemory", &format!("{half_limit_mib}mb"));
     };

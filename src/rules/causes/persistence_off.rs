@@ -1,13 +1,10 @@
 //! Rule: Redis writes nothing to disk.
 //!
+//! `confirm` explains a symptom that a test run has seen, `check` finds the risk in the manifests
+//! alone, and `repair` returns the edits that remove the cause.
+//!
 //! This file also has the advice and the repair that turn on the append-only file. Other rules
 //! share them.
-//!
-//! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
-//! that remove the cause.
-//!
-//! The event is the disruption that a run tests.
 
 use crate::{
     manifest::{Edit, Object, roles::ScriptCommand},
@@ -46,15 +43,18 @@ const DEFAULT_FILE_NAMES: [(&str, &str); 3] = [
 /// Explains writes that were lost in a restart of a Redis without persistence.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard_with_loss_at_restart()?;
-    if shard.persistence.append_only || shard.persistence.snapshots {
+    let saves_at_shutdown = shard.persistence.snapshots;
+    if shard.persistence.append_only || saves_at_shutdown {
         return None;
     }
 
     let config = &context.server().config;
     let has_save_points = shard.config.get("save").is_some_and(|save| !save.is_empty());
     let explanation = if has_save_points {
-        // `shutdown-on-sigterm` only matters in a graceful shutdown.
-        if !context.observation.event?.spec().graceful {
+        // With save points, Redis would save at shutdown, so `shutdown-on-sigterm nosave` must have
+        // kept it from that. This explains the loss only if the test stopped Redis gracefully.
+        let was_stopped_gracefully = context.observation.event?.spec().graceful;
+        if !was_stopped_gracefully {
             return None;
         }
         let why =
@@ -67,8 +67,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     Some(advise_append_only(context, explanation))
 }
 
-/// Adds the advice to turn on the append-only file. If the manifests already have an
-/// `appendonly yes` that has no effect, the advice points at that line.
+/// Adds the advice to turn on the append-only file. The manifests may already have an
+/// `appendonly yes` that has no effect, for example in a config file that Redis does not read. Then
+/// the advice points at that line.
 pub(super) fn advise_append_only(
     context: &SymptomContext<'_>,
     explanation: Explanation,
@@ -106,19 +107,24 @@ fn may_save_at_shutdown(facts: &ManifestFacts<'_>) -> bool {
     facts.has_shutdown_flag("save") || hook_commands.any(may_save)
 }
 
+/// Whether the command runs `SAVE` or `BGSAVE`, or a shell script whose commands we cannot see.
 fn may_save(command: &ScriptCommand) -> bool {
     let is_unknown_script = !command.calls_recorded_script && command.program().ends_with("sh");
     command.contains_words("save") || command.contains_words("bgsave") || is_unknown_script
 }
 
-/// Turns the append-only file on, unless Redis would then ignore a backup that the manifests
-/// restore.
+/// Turns the append-only file on.
+///
+/// Redis then no longer loads its snapshot, `dump.rdb`, so the edits also convert an existing one.
+/// Returns `None` if the manifests restore a backup as a snapshot without converting it, because
+/// Redis would ignore that backup.
 pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let mut edits = facts.set_redis_setting("appendonly", "yes")?;
     if facts.usage.restore.as_ref().is_some_and(|restore| !restore.converts_snapshot) {
         return None;
     }
 
+    // Where the setting is appended to a config file, put a comment above it.
     for edit in &mut edits {
         if let Edit::Append { line, .. } = edit {
             *line = format!("\n# Keep the writes since the last snapshot.\n{line}");
@@ -137,8 +143,9 @@ fn convert_snapshot(facts: &ManifestFacts<'_>) -> Option<Vec<Edit>> {
         return None;
     }
 
-    // Redis 7 moves the copy into appendonlydir. An appendonly.aof that it has left behind is
-    // unused, and may be older than the snapshot, so the script may overwrite that file.
+    // The script must not overwrite an append-only file that is in use. Before Redis 7, that is
+    // `appendonly.aof`. Redis 7 moves the file into `appendonlydir`, so there an `appendonly.aof`
+    // is an unused leftover, which may be older than the snapshot and may be overwritten.
     let extra_condition =
         if server.id.image.major() >= Some(7) { "" } else { " && [ ! -e appendonly.aof ]" };
     let script = format!(
@@ -185,6 +192,7 @@ fn add_entrypoint(
         // The service is a key of `services`, and not an entry of a list.
         is_entry: false,
         keys: vec!["entrypoint".into()],
+        // Compose turns `$$` into `$`. The last `sh` fills `$0`, so that `$@` is the whole command.
         value: json!(["sh", "-c", script + "exec docker-entrypoint.sh \"$$@\"\n", "sh"]),
     }])
 }
@@ -211,9 +219,12 @@ fn add_init_container(
     }
 
     let mount = workload_object.at(&data.mount)?;
+    // The init container gets a copy of this one mount, so all data files must be at its top. A
+    // `subPathExpr` would need the environment variables of the Redis container.
     let has_nested_mounts = !data.below.is_empty();
     let data_is_at_mount_root = data.dir == data.mount_path && !has_nested_mounts;
-    if !data_is_at_mount_root || !mount["subPathExpr"].is_null() {
+    let has_sub_path_expression = !mount["subPathExpr"].is_null();
+    if !data_is_at_mount_root || has_sub_path_expression {
         return None;
     }
 

@@ -3,8 +3,6 @@
 //! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
 //! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
 //! that remove the cause.
-//!
-//! A member is a Redis or Sentinel container in a run. A hint is a finding of low severity.
 
 use crate::{
     manifest::Edit,
@@ -86,9 +84,12 @@ fn explain_restart(context: &SymptomContext<'_>) -> Option<Explanation> {
         return None;
     }
 
-    // With any other exit code the process failed by itself.
+    // The member is the Redis or Sentinel container with the symptom. If the kubelet stops it, it
+    // ends by a signal or shuts down with 0. Any other exit code means that it failed by itself.
     let member = context.affected_member()?;
-    if !matches!(member.last_exit, None | Some((_, 0 | SIGKILL_EXIT | SIGTERM_EXIT))) {
+    if let Some((_reason, exit_code)) = &member.last_exit
+        && ![0, SIGKILL_EXIT, SIGTERM_EXIT].contains(exit_code)
+    {
         return None;
     }
 
@@ -96,6 +97,9 @@ fn explain_restart(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (probe, warning) = newest_first
         .filter(|warning| warning.object == member.pod)
         .find_map(|warning| Some((warning.killing_probe(&member.container)?, warning)))?;
+
+    // Each start of the container has its own log, so the killed process may be the last but one.
+    // Redis loads its data between the log lines `Initialized` and `Ready`.
     let mut last_two_logs = context.logs().rev().take(2);
     let was_loading =
         last_two_logs.any(|log| log.has(Logged::Initialized) && !log.has(Logged::Ready));
@@ -130,7 +134,9 @@ fn advise_startup_probe(
     match context.place_of_field("startupProbe") {
         Some(_) if probe == "startup" => explanation
             .fix("Raise the `failureThreshold` of the startup probe to cover the loading time."),
+        // The liveness probe failed, so the startup probe passed before the data was loaded.
         Some(_) => explanation.fix("Let the startup probe pass only when Redis answers `PONG`."),
+        // The rule's general advice, to add a startup probe, fits.
         None => explanation,
     }
 }
@@ -138,12 +144,16 @@ fn advise_startup_probe(
 /// Warns if the liveness probe gives up before Redis can have loaded a full data set.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let liveness = facts.field_value("livenessProbe")?;
-    if facts.needs_pong("livenessProbe") != Some(true) || !facts.is_persistent() {
+    let liveness_fails_while_loading = facts.needs_pong("livenessProbe") == Some(true);
+    if !liveness_fails_while_loading || !facts.is_persistent() {
         return None;
     }
 
-    let startup_probe_may_wait = facts.field_value("startupProbe").is_some()
-        && facts.needs_pong("startupProbe") != Some(false);
+    // A startup probe holds the liveness probe back, unless it passes early, as a TCP probe does.
+    let startup_probe_may_wait = match facts.field_value("startupProbe") {
+        Some(_) => facts.needs_pong("startupProbe").unwrap_or(true),
+        None => false,
+    };
     let allowed_seconds = seconds_until_kill(liveness);
     let max_data_bytes =
         facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.objects));
@@ -161,6 +171,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
          {amount}"
     );
     let explanation = facts.blame_field("livenessProbe", why).fixed_by(FixKind::NewStartupProbe);
+    // Without a memory limit the size of the data is a guess, so the finding has a low severity.
     Some(explanation.only_hint_if(max_data_bytes.is_none()))
 }
 

@@ -77,8 +77,9 @@ fn check_replicas(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let has_masterauth = !facts.known_setting_or("masterauth", "")?.is_empty();
-    if has_masterauth || facts.may_set(&facts.redis.server, &LOGIN_SETTINGS) {
+    // If only the running container knows the value, there is nothing to report.
+    let masterauth = facts.known_setting_or("masterauth", "")?;
+    if !masterauth.is_empty() || facts.may_set(&facts.redis.server, &LOGIN_SETTINGS) {
         return None;
     }
 
@@ -89,12 +90,23 @@ fn check_replicas(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 }
 
 /// Warns if a start script sets `masterauth` only for pods that start as replicas. The first master
-/// then lacks it when a failover makes it a replica.
+/// then lacks it when a failover makes it a replica. For example:
+///
+/// ```sh
+/// if [ "$HOSTNAME" = redis-0 ]; then
+///   redis-server --requirepass "$PASSWORD"
+/// else
+///   redis-server --requirepass "$PASSWORD" --replicaof redis-0 6379 --masterauth "$PASSWORD"
+/// fi
+/// ```
 fn check_first_master(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let has_both_roles = facts.pod_count() > 1
+    let role_depends_on_pod_name = facts.pod_count() > 1
         && facts.may_run(server, super::service_selects_replicas::reads_pod_name);
-    if !has_both_roles || facts.redis.password.is_none() || !facts.is_watched_by_sentinels() {
+    if !role_depends_on_pod_name
+        || facts.redis.password.is_none()
+        || !facts.is_watched_by_sentinels()
+    {
         return None;
     }
 
@@ -126,13 +138,15 @@ fn mentions_login(script: &Script) -> bool {
 fn sets_login_only_for_replicas(script: &Script) -> bool {
     let login_branches = branches_with(script, &LOGIN_SETTINGS);
     let replica_branches = branches_with(script, &["replicaof", "slaveof"]);
-    let is_only_for_replicas =
-        !login_branches.contains(&None) && login_branches.is_subset(&replica_branches);
+    let is_set_for_every_pod = login_branches.contains(&None);
+    let is_only_for_replicas = !is_set_for_every_pod && login_branches.is_subset(&replica_branches);
 
+    // The master has a password if it is in a file, or is also set outside the replicas' branches.
     let master_has_password = script.has_file_with("requirepass")
         || !branches_with(script, &["requirepass"]).is_subset(&login_branches);
 
-    // A branch that contains a test may choose the role once more, with `&&` or `||`.
+    // A test inside a branch may choose the role, as in `[ "$HOSTNAME" = redis-0 ] || echo
+    // replicaof …`. The master then runs that branch too, and does get `masterauth`.
     let has_nested_test = script.at_start().any(|command| {
         login_branches.contains(&command.branch) && TEST_PROGRAMS.contains(&command.program())
     });
@@ -148,8 +162,8 @@ fn commands_with<'s>(
     script.at_start().filter(|command| settings.iter().any(|name| command.contains_words(name)))
 }
 
-/// Returns the `if` and `case` branches that mention one of these settings. `None` stands for the
-/// commands outside any branch.
+/// Returns the ids of the `if` and `case` branches that mention one of these settings. `None`
+/// stands for the commands outside any branch.
 fn branches_with(script: &Script, settings: &[&str]) -> BTreeSet<Option<usize>> {
     commands_with(script, settings).map(|command| command.branch).collect()
 }
@@ -163,24 +177,30 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // Prefer the line from which Redis really gets its password, because another mounted script may
     // start a Redis of its own.
     let effective_place = ManifestFacts::place_of_setting(server, "requirepass");
-    let (password_line, password_place) = lines
-        .iter()
-        .filter(|(line, _)| line.contains("requirepass "))
-        .min_by_key(|(_, place)| !is_same_line(effective_place.as_ref(), place))?;
+    let lines_with_password: Vec<_> =
+        lines.iter().filter(|(line, _)| line.contains("requirepass ")).collect();
+    let mut candidates = lines_with_password.iter().copied();
+    let effective_line =
+        candidates.find(|(_, place)| is_same_line(effective_place.as_ref(), place));
+    let (password_line, password_place) =
+        effective_line.or(lines_with_password.first().copied())?;
 
     // The password is copied as it is written, which may be a variable.
     let (_, arguments) = password_line.split_once("requirepass ")?;
     let password = arguments.split_whitespace().next()?;
 
-    if password_line.starts_with("requirepass ") {
+    let is_config_line = password_line.starts_with("requirepass ");
+    if is_config_line {
         let new_line = format!("masterauth {password}");
         return Some(vec![Edit::Insert { place: password_place.clone(), lines: vec![new_line] }]);
     }
+
     if !appends_setting(password_line) {
         return facts.add_arguments(server, &["--masterauth", password]);
     }
 
-    // Each branch of the script may have such a line.
+    // The script appends the password to a file. It may repeat that line in each of its branches,
+    // and every copy needs a `masterauth` line beside it.
     let mut edits = Vec::new();
     for (line, place) in &lines {
         if line == password_line && place.file == password_place.file {
@@ -195,7 +215,8 @@ fn is_same_line(first: Option<&Place>, second: &Place) -> bool {
     first.is_some_and(|first| first.file == second.file && first.line == second.line)
 }
 
-/// Whether a line of a script does nothing but add one setting to a file.
+/// Whether a line of a script does nothing but add one setting to a file, as
+/// `echo "requirepass $PASSWORD" >> redis.conf` does.
 fn appends_setting(line: &str) -> bool {
     line.starts_with("echo ") && line.contains(">>") && !line.contains([';', '&', '|', '\\'])
 }

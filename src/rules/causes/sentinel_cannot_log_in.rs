@@ -4,10 +4,8 @@
 //! test run has seen, `check` finds the risk in the manifests alone, and `repair` returns the edits
 //! that remove the cause.
 //!
-//! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
-//! monitor in a view is what one Sentinel reports about its master. A monitor in the manifests is a
-//! `sentinel monitor` line. A [`FactSource`] says how certain a finding is; its text, if any, is
-//! what the finding assumes.
+//! A [`Member`] is a running Redis or Sentinel container, and a [`Server`] is that container as the
+//! manifests describe it. A `monitor` is what one running Sentinel reports about its master.
 
 use crate::{
     manifest::{Edit, FactSource, Place, roles::Server},
@@ -66,16 +64,17 @@ fn explain_monitor(
     monitor: &MonitoredMaster,
 ) -> Option<Explanation> {
     let facts = context.facts;
-    let server = facts.server_of(sentinel);
-    let FailedLogin { option, peer, peer_name } = failed_login(context, server, monitor)?;
+    let sentinel_server = facts.server_of(sentinel);
+    let FailedLogin { option, peer, peer_name } = failed_login(context, sentinel_server, monitor)?;
 
     let requirepass = peer.config.setting("requirepass")?;
     let needs_password = requirepass.values.iter().any(|value| !value.is_empty());
-    if !needs_password || facts.may_set(server, &["auth-user", "sentinel-user"]) {
+    // An ACL user has a password of its own, so a comparison with `requirepass` would say nothing.
+    if !needs_password || facts.may_set(sentinel_server, &["auth-user", "sentinel-user"]) {
         return None;
     }
 
-    let (problem, place) = match ManifestFacts::sentinel_setting(server, option) {
+    let (problem, place) = match ManifestFacts::sentinel_setting(sentinel_server, option) {
         Some(sentinel_password) => {
             // A setting is `open` if only the running container knows a part of its value.
             let both_are_known = !sentinel_password.open && !requirepass.open;
@@ -84,21 +83,28 @@ fn explain_monitor(
             }
             ("has another password", sentinel_password.place.clone())
         }
-        None if option == "auth-pass" && !facts.may_set(server, &[option]) => {
-            ("is missing", facts.place_of_monitor_line(server)?)
+        None if option == "auth-pass" && !facts.may_set(sentinel_server, &[option]) => {
+            ("is missing", facts.place_of_monitor_line(sentinel_server)?)
         }
+        // Either a script may set `auth-pass`, or the option is `sentinel-pass`. Without that one,
+        // a Sentinel logs in to the others with its own `requirepass`.
         None => return None,
     };
 
     let why = format!("the Sentinels cannot log in to {peer_name}: `sentinel {option}` {problem}");
     let fix = format!("Set `sentinel {option}` to the password of {peer_name}.");
-    Some(Explanation::new(server, why).at(place).with_member_states(context.view()).fix(fix))
+    Some(
+        Explanation::new(sentinel_server, why)
+            .at(place)
+            .with_member_states(context.view())
+            .fix(fix),
+    )
 }
 
 /// Infers from a Sentinel's report which of its logins failed, if any.
 fn failed_login<'a>(
     context: &SymptomContext<'a>,
-    sentinel: &'a Server,
+    sentinel_server: &'a Server,
     monitor: &MonitoredMaster,
 ) -> Option<FailedLogin<'a>> {
     // A Sentinel learns the master's run id from INFO, which needs a login.
@@ -111,7 +117,13 @@ fn failed_login<'a>(
     if !context.has_problem(&[ProblemKind::SentinelWithoutPeers]) || !reaches_no_peer {
         return None;
     }
-    Some(FailedLogin { option: "sentinel-pass", peer: sentinel, peer_name: "the other Sentinels" })
+
+    // The other Sentinels are taken to have the same config as this one.
+    Some(FailedLogin {
+        option: "sentinel-pass",
+        peer: sentinel_server,
+        peer_name: "the other Sentinels",
+    })
 }
 
 /// Returns the master that the monitor names, either directly or through a Service.
@@ -131,7 +143,8 @@ fn monitored_master<'a>(
     None
 }
 
-/// Warns if Redis has a password, and one of its Sentinels has no `auth-pass`.
+/// Warns if Redis has a password, and one of its Sentinels has a `sentinel monitor` line but no
+/// `auth-pass`.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     // Without a password, Sentinels need no login.
     facts.redis.password.as_ref()?;
@@ -143,7 +156,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let why = "the Sentinels could not log in to the master: `sentinel auth-pass` is missing";
     let explanation =
         Explanation::new(&sentinel.server, why).at(facts.place_of_monitor_line(&sentinel.server));
-    Some(explanation.mark_as_failure(FactSource::inferred("nothing sets it later")))
+    let assumption = "nothing sets it later";
+    Some(explanation.mark_as_failure(FactSource::inferred(assumption)))
 }
 
 fn may_have_auth_pass(facts: &ManifestFacts<'_>, server: &Server) -> bool {
@@ -153,6 +167,7 @@ fn may_have_auth_pass(facts: &ManifestFacts<'_>, server: &Server) -> bool {
 
 /// Adds `sentinel auth-pass` below the `sentinel monitor` line.
 fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    // The warning of `check` points at the `sentinel monitor` line.
     let monitor_place = check(facts)?.place?;
     let sentinel = *facts.sentinels().first()?;
 
@@ -169,6 +184,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         sentinel_lines.iter().find(|(line, _)| line.starts_with("sentinel monitor"))?;
     let master_name = monitor_line.split_whitespace().nth(2)?;
 
+    // `Edit::Insert` inserts above an existing line, so the config must go on after this one.
     let place_below = Place { line: monitor_place.line + 1, ..monitor_place };
     let has_line_below = sentinel_lines
         .iter()

@@ -57,13 +57,17 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
     let (sentinel, monitor) = match &context.symptom.kind {
         SymptomKind::Miscounts => return explain_wrong_count(context),
+        // The failover worked, but the Sentinel of this pod could not have led it.
         SymptomKind::NoMajority { pod, .. } => view.monitors().find(|(sentinel, monitor)| {
             sentinel.pod == *pod && counts_dead_peers(observation, monitor)
         })?,
         SymptomKind::NotPromoted { .. } => {
+            // Dead Sentinels are blamed only with evidence: a Sentinel has logged a lost election,
+            // or they keep every Sentinel from winning one.
             let none_can_win =
                 view.monitors().all(|(_, monitor)| cannot_win_vote(context, monitor));
-            if lost_election_line.is_none() && !none_can_win {
+            let has_evidence = lost_election_line.is_some() || none_can_win;
+            if !has_evidence {
                 return None;
             }
             view.monitors().find(|(_, monitor)| cannot_win_vote(context, monitor))?
@@ -147,27 +151,37 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 /// Whether this Sentinel runs in the pods of Redis, and its old id stays behind when its pod is
 /// replaced.
 fn leaves_dead_id(facts: &ManifestFacts<'_>, server: &Server) -> bool {
-    // If a Sentinel announces a host name that its peers know, its new id replaces the old one.
     let is_in_redis_pod = server.id.workload == facts.redis.server.id.workload;
-    if !is_in_redis_pod || announces_host_name(facts, server) {
+    if !is_in_redis_pod {
         return false;
     }
 
+    // If a Sentinel announces a host name that its peers know, its new id replaces the old one.
+    if announces_host_name(facts, server) {
+        return false;
+    }
+
+    // A Sentinel stores its id in its config file. The id is lost unless that file is on the data
+    // volume, and the volume outlives the pod.
     let Some(config_path) = server.config.files.first() else { return false };
     let data = &facts.redis.data;
     let loses_config = config_path.starts_with("/tmp/")
         || !config_path.starts_with(&data.mount_path)
         || !data.volume.outlives_the_pod();
 
-    loses_config
-        && !facts.may_set(server, &["myid"])
-        && ManifestFacts::sentinel_setting(server, "myid").is_none()
+    loses_config && !may_have_fixed_id(facts, server)
 }
 
-/// Whether `sentinel announce-ip` seems to get a host name. `hostname -i` prints an address.
+fn may_have_fixed_id(facts: &ManifestFacts<'_>, server: &Server) -> bool {
+    facts.may_set(server, &["myid"]) || ManifestFacts::sentinel_setting(server, "myid").is_some()
+}
+
+/// Whether `sentinel announce-ip` seems to get a host name, as from `$HOSTNAME` or `$POD_NAME`.
+/// `$(hostname -i)` does not count, because it prints an address.
 fn announces_host_name(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     let scripts = facts.scripts(server);
     let mut lines = scripts.iter().flat_map(|script| script.lines_with("sentinel announce-ip"));
+    // `has_words` ignores the dash of an option, so "hostname i" matches `hostname -i`.
     lines.any(|line| line.to_lowercase().contains("name") && !has_words(&line, "hostname i"))
 }
 
@@ -206,20 +220,22 @@ fn opens_expanded_document(line: &str) -> bool {
 /// Inserts an `echo` of the id above each `echo "sentinel monitor …" >> FILE` of a script. Returns
 /// `None` if there is no such line, or if one of them cannot be edited safely.
 fn add_id_with_echo(lines: &[(String, Place)]) -> Option<Vec<Edit>> {
-    // If the line above ends in `&&` or the like, the new line would take over its condition.
+    // If the line above is `[ -f sentinel.conf ] ||`, the new line would take over that condition,
+    // and the old line would always run. So a script with any continued line is left alone.
     if lines.iter().any(|(line, _)| line.ends_with(['|', '&', '\\'])) {
         return None;
     }
 
     let mut edits = Vec::new();
     for (line, place) in lines {
-        // The lines inside a script have no column.
+        // Only a YAML field has a column. The lines inside a script have the column 0.
         let is_script_line = place.column == 0;
         if !is_script_line || !line.starts_with("echo \"sentinel monitor") {
             continue;
         }
 
         let (_, file) = line.rsplit_once("\" >> ")?;
+        // In `>> sentinel.conf; exit`, more than the file's name would be copied to the new line.
         if file.contains([' ', ';']) {
             return None;
         }

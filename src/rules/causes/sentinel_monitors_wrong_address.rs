@@ -59,6 +59,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     None
 }
 
+/// Whether a wrong address in a Sentinel can lead to this symptom. Failing clients count only if
+/// they ask the Sentinels for the master.
 fn may_be_caused_by_sentinels(context: &SymptomContext<'_>) -> bool {
     if context.has_problem(&[ProblemKind::ClientsFail]) {
         return context.observation.route == ClientRoute::Sentinels;
@@ -68,6 +70,7 @@ fn may_be_caused_by_sentinels(context: &SymptomContext<'_>) -> bool {
 }
 
 /// Describes what is wrong with the monitored address, or returns `None` if nothing seems to be.
+/// The text continues the sentence "a Sentinel monitors HOST, …".
 fn describe_wrong_address(
     context: &SymptomContext<'_>,
     monitor: &MonitoredMaster,
@@ -92,6 +95,7 @@ fn describe_wrong_address(
         return Some("the stale address of a pod that is gone");
     }
 
+    // A Sentinel knows the run id of its master once that master has answered.
     let has_answered = !monitor.run_id.is_empty();
     let leads_to_a_pod = view
         .members
@@ -113,8 +117,8 @@ fn is_behind_service(facts: &ManifestFacts<'_>, member: &Member, host: &str) -> 
 /// Warns about Sentinels that monitor no Redis of the manifests.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     for sentinel in facts.sentinels() {
-        // This Sentinel names the right Redis pod. If only that pod's Service is missing, another
-        // rule reports it.
+        // Skip a Sentinel that names this Redis, for example as `redis-0.redis`. The address is
+        // right even if the Service `redis` is missing, which another rule reports.
         if sentinel.server.names_as_master(&facts.redis.server) {
             continue;
         }
@@ -138,7 +142,9 @@ fn explain_loopback(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Ex
 
     let workload = facts.workload(server)?;
     let container_count = workload.containers().filter(|container| !container.init).count();
+    // `starts` lists the commands that launch a server. A second one could launch a Redis.
     let is_alone = container_count == 1 && server.starts.len() == 1;
+    // On a shared network, loopback may lead to a Redis outside the pod.
     let shares_network =
         workload.object.shares_loopback() || facts.place_of_field(server, "hostNetwork").is_some();
     let config_is_known = server.id.image.is_official() && !server.config.has_unknown_lines();
@@ -164,7 +170,8 @@ pub(in crate::rules) fn explain_unknown_master_host(
     index: &ObjectIndex<'_>,
     sentinel: &Sentinel,
 ) -> Option<Explanation> {
-    // A stray monitor names a host that the manifests should provide, but do not.
+    // A `sentinel monitor` line is stray if its host is in the Sentinel's own namespace, but no
+    // Service there has that name.
     let monitor = sentinel.stray_monitor(index)?;
     let service_elsewhere =
         index.manifests.of_kind("Service").find(|service| names_service(&monitor.host, service));

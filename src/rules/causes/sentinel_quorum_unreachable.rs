@@ -1,8 +1,9 @@
 //! Rule: too few Sentinels are left to agree on a failover.
 //!
 //! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `predict` finds the risk in the manifests alone, `check` adds a risk that
-//! only the command `check` reports, and `repair` returns the edits that remove the cause.
+//! test run has seen. `predict` and `check` find risks in the manifests alone: those of `predict`
+//! are reported after a test run too, and those of `check` only by the command `check`. `repair`
+//! returns the edits that remove the cause.
 //!
 //! The event is the disruption that a run tests. A view is the state of all members, the Redis and
 //! Sentinel containers, at one poll of a run. A monitor in a view is what one Sentinel reports
@@ -64,7 +65,8 @@ fn explain_failed_quorum_probe(context: &SymptomContext<'_>) -> Option<Explanati
         .iter()
         .rfind(|warning| warning.object == problem.pod && mentions_quorum(&warning.message))?;
 
-    // The manifests show why the quorum cannot be reached, and the probe confirms it.
+    // The probe confirms what the manifests predict. Take the text, location and advice of the
+    // prediction, and leave out its severity and its assumptions.
     let Explanation { subject, why, place, fix, .. } = predict(context.facts).pop()?;
     let explanation = Explanation { subject, place, fix, ..context.explain(why) };
     Some(explanation.quote(warning.message.as_str()))
@@ -99,10 +101,11 @@ fn explain_failed_failover(context: &SymptomContext<'_>) -> Option<Explanation> 
     };
     let explanation = Explanation::new(server, why).with_member_states(context.view());
 
-    // Blame the quorum if it is too high. Otherwise blame the number of Sentinels, and last their
-    // placement.
-    let quorum_is_too_high = voter_count >= majority || (quorum > total && total >= MIN_SENTINELS);
-    if quorum_is_too_high {
+    // Blame the quorum if a lower one would help: a majority was left, or there are enough
+    // Sentinels and the quorum exceeds their number.
+    let majority_was_left = voter_count >= majority;
+    let only_quorum_is_wrong = quorum > total && total >= MIN_SENTINELS;
+    if majority_was_left || only_quorum_is_wrong {
         let fix = format!("Set the quorum to {majority}.");
         return Some(explanation.at(facts.place_of_monitor_line(server)).fix(fix));
     }
@@ -110,6 +113,8 @@ fn explain_failed_failover(context: &SymptomContext<'_>) -> Option<Explanation> 
         return Some(explanation.at(facts.place_of_workload_field(server, "/spec/replicas")));
     }
 
+    // The quorum and the number of Sentinels are fine. Blame their placement if the loss of the
+    // master's node leaves no majority.
     let on_master_node = count_sentinels_on_master_node(context)?;
     if total - on_master_node >= majority {
         return None;
@@ -162,6 +167,8 @@ fn explain_quorum_above_total(
     } else {
         format!("Set the quorum to {}.", majority_of(total))
     };
+
+    // The source says how certain it is that no more Sentinels run than the manifests ask for.
     let source = facts.scale_source(&sentinel.server);
     Some(
         Explanation::new(&sentinel.server, why)
@@ -183,7 +190,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let sentinels = facts.roles.sentinels.iter();
     let voters = sentinels.filter(|other| other.server.id.workload.namespace == workload.namespace);
     let total = count_pods(voters)?;
-    if total < MIN_SENTINELS || monitor.quorum.map(u64::from) != Some(total) {
+    let needs_every_sentinel = monitor.quorum.map(u64::from) == Some(total);
+    if total < MIN_SENTINELS || !needs_every_sentinel {
         return None;
     }
 
@@ -213,6 +221,7 @@ fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
         let port = monitor.port?;
         let quorum = monitor.quorum?;
         if u64::from(quorum) > majority {
+            // In `sentinel monitor m HOST 6379 4`, the port tells the quorum from other numbers.
             let old_text = format!(" {port} {quorum}");
             let new_text = format!(" {port} {majority}");
             let after_word = "monitor";

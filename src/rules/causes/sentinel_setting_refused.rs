@@ -148,12 +148,16 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let refused = find_refused_setting(facts)?;
     let server = refused.server;
 
+    // Each source is certain if its condition holds. Otherwise the finding assumes its text.
     let line_source = FactSource::written_if(
         server.id.image.is_official() && !may_rewrite_config(facts, server),
         "Sentinel gets the line as it is written",
     );
+    // An unknown option that is no typo of a known one may exist in another version.
+    let may_be_valid_in_other_version =
+        matches!(refused.mistake, LineMistake::UnknownOption { intended: None });
     let version_source = FactSource::written_if(
-        !matches!(refused.mistake, LineMistake::UnknownOption { intended: None }),
+        !may_be_valid_in_other_version,
         "this version has only the options of Sentinel 7",
     );
 
@@ -191,7 +195,7 @@ fn find_refused_setting<'a>(facts: &ManifestFacts<'a>) -> Option<RefusedSetting<
 
 fn find_in_server<'a>(facts: &ManifestFacts<'_>, server: &'a Server) -> Option<RefusedSetting<'a>> {
     let settings = server.config.settings("sentinel");
-    let source = SourceLines::new(facts, server);
+    let source_lines = SourceLines::new(facts, server);
 
     // The words `monitor NAME` of each `sentinel monitor` line.
     let monitors: Vec<&[String]> = settings
@@ -201,8 +205,11 @@ fn find_in_server<'a>(facts: &ManifestFacts<'_>, server: &'a Server) -> Option<R
         .collect();
     let mut masters: Vec<&str> = monitors.iter().map(|words| words[1].as_str()).collect();
     masters.dedup();
+
+    // A master's name is certainly wrong only if all monitored names are known. They are not after
+    // `sentinel monitor $NAME …`, for example.
     let knows_all_masters = !server.config.has_unknown_lines()
-        && monitors.iter().all(|words| source.has_literal_words(words))
+        && monitors.iter().all(|words| source_lines.has_literal_words(words))
         && !may_monitor_other_master(facts, server, &masters);
 
     for setting in settings {
@@ -211,12 +218,12 @@ fn find_in_server<'a>(facts: &ManifestFacts<'_>, server: &'a Server) -> Option<R
         // The first word is the option. For an option of a master, the second is that master's
         // name.
         let is_certain = match mistake {
-            LineMistake::UnknownOption { .. } => source.has_literal_words(&words[..1]),
+            LineMistake::UnknownOption { .. } => source_lines.has_literal_words(&words[..1]),
             LineMistake::UnknownMaster { .. } => {
-                knows_all_masters && source.has_literal_words(&words[..2])
+                knows_all_masters && source_lines.has_literal_words(&words[..2])
             }
             LineMistake::ArgumentCount { .. } | LineMistake::InvalidValue { .. } => {
-                source.has_literal_line(words)
+                source_lines.has_literal_line(words)
             }
         };
         if is_certain {
@@ -277,6 +284,8 @@ impl SourceLines {
         lines.filter(|line| normalize(line).contains(&text)).collect()
     }
 
+    /// Whether the character may belong to a placeholder. `$NAME` always is one. `__NAME__` or
+    /// `<name>` is one only if a program such as `sed` may replace it.
     fn may_mark_placeholder(&self, c: char) -> bool {
         let is_shell_syntax = "${`".contains(c);
         let is_template_syntax = c.is_uppercase() || "_<%@".contains(c);
@@ -328,7 +337,8 @@ fn check_argument<'a>(kind: &str, value: &str, masters: &[&'a str]) -> Option<Li
     Some(LineMistake::InvalidValue { expected })
 }
 
-/// Whether Sentinel reads the value as a positive number. It reads only the leading digits.
+/// Whether Sentinel reads the value as a positive number. It reads only the leading digits, so `5s`
+/// is positive, and `0` and `-1` are not.
 fn is_positive(value: &str) -> bool {
     value.trim_start_matches(['+', '0']).starts_with(|c: char| c.is_ascii_digit())
 }

@@ -1,8 +1,9 @@
 //! Rule: a Service selects both the master and its replicas, so some writes get `READONLY`.
 //!
 //! This is one of the rules that name the cause of a failure. `confirm` explains a symptom that a
-//! test run has seen, `predict` finds the risk in the manifests alone, `check` adds a risk that
-//! only the command `check` reports, and `repair` returns the edits that remove the cause.
+//! test run has seen. `predict` and `check` find risks in the manifests alone: those of `predict`
+//! are reported after a test run too, and those of `check` only by the command `check`. `repair`
+//! returns the edits that remove the cause.
 //!
 //! A view is the state of all members, the Redis and Sentinel containers, at one poll of a run. A
 //! [`FactSource`] says how certain a finding is; its text, if any, is what the finding assumes.
@@ -101,8 +102,8 @@ fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     Vec::new()
 }
 
-/// Whether there are Sentinels, all their Services are headless, and the manifests have neither a
-/// client nor a proxy.
+/// Whether there are Sentinels, but nothing suggests that clients ask them: all their Services are
+/// headless, and the manifests have neither a client nor a proxy.
 fn clients_may_bypass_sentinels(facts: &ManifestFacts<'_>) -> bool {
     let sentinels = facts.sentinels();
     let mut services = sentinels.iter().flat_map(|sentinel| &sentinel.server.services);
@@ -124,6 +125,7 @@ fn explain_mixed_service(facts: &ManifestFacts<'_>, service: &ServicePort) -> Op
 /// Returns the Services for writers that lead to both the master and its replicas.
 fn mixed_services<'a>(facts: &ManifestFacts<'a>) -> Vec<&'a ServicePort> {
     let server = &facts.redis.server;
+    // One workload has both the master and replicas if its script picks the role by the pod's name.
     let has_both_roles =
         facts.pod_count() > 1 && facts.redis.replicates && facts.may_run(server, reads_pod_name);
     if !has_both_roles {
@@ -168,6 +170,8 @@ fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
 
     let mut services = facts.objects.manifests.of_kind("Service");
     let service = services.find(|service| service.key().to_string() == finding.subject)?;
+    // Kubernetes puts the label `statefulset.kubernetes.io/pod-name` on each pod. A JSON pointer
+    // writes its slash as `~1`.
     let first_pod = format!("{}-0", workload.name());
     Some(vec![Edit::set(service, "/spec/selector/statefulset.kubernetes.io~1pod-name", first_pod)])
 }

@@ -5,7 +5,7 @@
 //! the risk in the manifests alone, and `repair` returns the edits that remove the cause.
 //!
 //! The event is the disruption that a run tests. A view is the state of all members, the Redis and
-//! Sentinel containers, at one poll of a run.
+//! Sentinel containers, at one poll of a run. A shard is the run's record of one master.
 
 use crate::{
     manifest::Edit,
@@ -47,6 +47,7 @@ pub(super) enum SplitBrainLimit {
 /// Explains writes that were lost while a replicated Redis had two masters.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard_with_lost_writes()?;
+    // Writes "in flight" are those that were acknowledged during the event.
     let had_two_masters =
         matches!(context.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. });
     let has_replicas = context.observation.before.view.replicas().next().is_some();
@@ -61,6 +62,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return Some(context.explain(why).at(config.place_of("cluster-node-timeout")).fix(fix));
     }
 
+    // Prefer the value in the running master to the one in the manifests.
     let min_replicas = shard
         .config
         .get("min-replicas-to-write")
@@ -88,7 +90,9 @@ fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Exp
     let SplitBrainLimit::DisabledBy(setting) = split_brain_limit(facts, observation) else {
         return Vec::new();
     };
-    // The rule about a handover without a pause explains this split brain.
+
+    // A terminating pod may ask the Sentinels for a failover while its Redis still takes writes.
+    // That also gives two masters for a moment, and has a rule of its own.
     if super::handover_without_pause::explain_lossy_handover(facts, observation).is_some() {
         return Vec::new();
     }
@@ -128,7 +132,7 @@ fn effective_value<'a>(
     running.map(String::as_str).or_else(|| facts.redis.server.config.value(name))
 }
 
-/// Blames this setting of the first master, at the same location as the finding for a lost write.
+/// Blames this setting of the first master. A finding about lost writes points at the same line.
 pub(super) fn blame_master_setting(
     facts: &ManifestFacts<'_>,
     observation: &EventObservation,

@@ -84,6 +84,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
     let log_lines = &failed_start.log.lines;
     let evidence = log_lines[log_lines.len().saturating_sub(EVIDENCE_LINES)..].to_vec();
+    // Compose can order the start of its services, so there the finding rests on an assumption.
     let source = FactSource::written_if(
         !workload.object.is_of_compose(),
         "`depends_on` does not hold it back long enough",
@@ -93,8 +94,8 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
 
 /// Lets a Job wait for its nodes, or gives a Sentinel a default master.
 fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    // The repairs are borrowed from two other rules. They expect the log in the finding's text,
-    // while this rule has it in the evidence.
+    // The repairs are borrowed from two other rules, and the first that fits is used. They expect
+    // the log in the finding's text, while this rule has it in the evidence.
     let finding_with_log = Finding { text: finding.evidence.join(" / "), ..finding.clone() };
     [cluster_not_formed::RULE.repair, container_does_not_start::RULE.repair]
         .into_iter()
@@ -107,7 +108,7 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
 }
 
 /// Warns if an init container asks Redis for the master once, and writes the answer into
-/// `sentinel monitor` even if it is empty.
+/// `sentinel monitor` even if it is empty. The first example in [`RULE`] does that.
 fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let server = &sentinel.server;
     let is_in_redis_pod =
@@ -139,8 +140,8 @@ fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Expl
     Some(Explanation::new(server, message).at(master_query.place.clone()).with_fact_source(source))
 }
 
-/// Whether the command itself has the words `sentinel monitor`. The call of a script does not
-/// count, because the commands of that script are listed too.
+/// Whether the command itself has the words `sentinel monitor`. A call such as `sh -c '…'` does not
+/// count, because the commands of the called script are listed one by one as well.
 fn writes_monitor_line(command: &ScriptCommand) -> bool {
     !command.calls_recorded_script && command.contains_words("sentinel monitor")
 }
@@ -163,8 +164,8 @@ fn is_strict_shell_option(word: &str) -> bool {
 
 /// Whether the script gives the variable exactly one value, which only the running container knows.
 fn has_only_runtime_value(script: &Script, variable: &str) -> bool {
-    // The parser of scripts records every assignment as an `export`. A value that it does not know
-    // begins with `$`.
+    // The parser of scripts records every assignment as an `export`. A value that it does not
+    // know, such as that of `M=$(redis-cli role)`, begins with `$`.
     let values: Vec<&str> = script
         .start
         .iter()

@@ -75,6 +75,7 @@ fn ignored_variables(facts: &ManifestFacts<'_>) -> Vec<IgnoredVariable> {
     let mut ignored = Vec::new();
     for Variable { name, value, .. } in facts.objects.environment(&container) {
         let Some(setting) = intended_setting(&name) else { continue };
+        // With a value such as `REDIS_AOF_ENABLED=no`, it makes no difference that it is ignored.
         let has_default_value = matches!(value.as_deref(), Some("" | "no" | "master" | "6379"));
         if has_default_value || may_be_configured(&server.config, setting) {
             continue;
@@ -108,6 +109,7 @@ fn may_be_configured(config: &Config, setting: &str) -> bool {
 fn uses_variable(workload: Workload<'_>, script: &Script, name: &str) -> bool {
     let Some(container) = script.container(workload) else { return false };
 
+    // Kubernetes itself expands `$(NAME)` in `command` and `args`.
     let reference = format!("$({name})");
     let is_expanded_by_kubernetes = container
         .items("command")
@@ -120,6 +122,7 @@ fn uses_variable(workload: Workload<'_>, script: &Script, name: &str) -> bool {
         .flat_map(|command| &command.variables)
         .any(|variable| variable == name);
 
+    // `lines_with` also searches the mounted files, which may be templates.
     is_expanded_by_kubernetes || is_read_by_command || !script.lines_with(name).is_empty()
 }
 
@@ -144,6 +147,7 @@ fn explain_ignored(facts: &ManifestFacts<'_>, ignored: &IgnoredVariable) -> Opti
         if setting == "appendonly" { " Run `CONFIG SET appendonly yes` first." } else { "" };
     let fix = format!("Pass `--{setting}` to `redis-server`.{caution}");
     Some(Explanation {
+        // The other settings change which data Redis loads or keeps, as `maxmemory` does.
         fix_endangers_data: !matches!(setting, "requirepass" | "masterauth" | "port"),
         ..Explanation::new(server, message).at(place).fix(fix)
     })
@@ -187,7 +191,8 @@ fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
         let Some(variable) = referenced_variable(setting, &environment) else { continue };
         let is_in_unedited_file =
             !may_edit_files && config_files.iter().any(|file| file.has_line(&setting.place));
-        // An "open" setting has a part that only the running container knows.
+        // Without a script, nothing expands `--requirepass $PASSWORD`. But if the setting is
+        // `open`, only the running container knows its value, so the `$` may not reach Redis.
         let is_passed_verbatim = !has_script && !setting.open;
         if is_in_unedited_file || is_passed_verbatim {
             return Some(explain_placeholder(facts, setting_name, setting, variable));

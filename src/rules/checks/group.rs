@@ -12,6 +12,9 @@ use crate::{
 use std::cell::LazyCell;
 
 /// A Sentinel, with each Redis that the manifests show it to watch.
+///
+/// The Sentinel is *unmatched* if `watched` is empty, for example because it monitors a misspelt
+/// host.
 struct SentinelWatch<'a> {
     sentinel: &'a Sentinel,
     watched: Vec<&'a Redis>,
@@ -31,9 +34,15 @@ impl<'a> ManifestFacts<'a> {
     /// namespace as its master, it may replicate any of them.
     fn may_replicate(&self, replica: &Redis, master: &Redis) -> bool {
         let is_named_as_master = |other: &Redis| replica.server.names_as_master(&other.server);
-        replica.replicates
-            && (is_named_as_master(master)
-                || !self.redis_in_own_namespace().any(is_named_as_master))
+        if !replica.replicates {
+            return false;
+        }
+        if is_named_as_master(master) {
+            return true;
+        }
+
+        let has_known_master = self.redis_in_own_namespace().any(is_named_as_master);
+        !has_known_master
     }
 
     /// Whether this Redis and `other` may hold copies of the same data.
@@ -44,6 +53,7 @@ impl<'a> ManifestFacts<'a> {
             return true;
         }
 
+        // Two replicas of one master hold the same data too.
         let is_master_of_both = |master: &Redis| {
             self.redis.server.names_as_master(&master.server)
                 && other.server.names_as_master(&master.server)
@@ -58,6 +68,7 @@ impl<'a> ManifestFacts<'a> {
     pub(in crate::rules) fn replica_count(&self) -> Option<u64> {
         let mut pods = 0_u64;
         for redis in self.redis_in_own_namespace() {
+            // A Redis whose config is partly unknown may be a replica, so it counts.
             let has_unknown_config =
                 redis.hidden_start.is_some() || redis.server.config.has_unknown_lines();
             if has_unknown_config || self.may_share_data_with(redis) {
@@ -79,7 +90,7 @@ impl<'a> ManifestFacts<'a> {
     /// that watch this Redis or its master.
     pub(in crate::rules) fn sentinels(&self) -> Vec<&'a Sentinel> {
         let watches = self.watches_in_namespace();
-        let owns_stray_sentinels = LazyCell::new(|| self.takes_stray_sentinels(&watches));
+        let adopts_unmatched = LazyCell::new(|| self.takes_stray_sentinels(&watches));
 
         let mut sentinels = Vec::new();
         for watch in &watches {
@@ -87,9 +98,10 @@ impl<'a> ManifestFacts<'a> {
             let belongs_here = if *workload == self.redis.server.id.workload {
                 true
             } else if watch.watched.is_empty() {
-                // The Sentinel is a stray: it names no Redis of the manifests.
-                *owns_stray_sentinels
+                // The Sentinel is unmatched: it names no Redis of the manifests.
+                *adopts_unmatched
             } else {
+                // A Sentinel in the pods of another Redis belongs to that Redis alone.
                 let has_own_workload =
                     watch.watched.iter().all(|redis| redis.server.id.workload != *workload);
                 has_own_workload && self.watch_covers(watch, self.redis)
@@ -123,18 +135,19 @@ impl<'a> ManifestFacts<'a> {
         })
     }
 
-    /// Whether stray Sentinels, which name no Redis of the manifests, count as those of this Redis.
+    /// Whether the unmatched Sentinels, which name no Redis of the manifests, count as those of
+    /// this Redis.
     ///
-    /// Rules only check the Sentinels of some Redis. So strays must be assigned to one, or their
-    /// own faults would not be found. They go to a Redis that has no other Sentinels, if possible,
-    /// and among equals to a replica.
+    /// The rules check a Sentinel only together with the Redis that it belongs to. A Sentinel that
+    /// belonged to none would never be checked, and its misspelt host would not be reported. So it
+    /// goes to a Redis that has no other Sentinels, if possible, and among equals to a replica.
     fn takes_stray_sentinels(&self, watches: &[SentinelWatch<'_>]) -> bool {
-        // The lowest rank wins, and `false` is lower than `true`.
-        let rank = |redis: &Redis| {
+        let priority = |redis: &Redis| {
             let has_sentinels = watches.iter().any(|watch| self.watch_covers(watch, redis));
-            (has_sentinels, !redis.replicates)
+            (!has_sentinels, redis.replicates)
         };
-        self.redis_in_own_namespace().map(rank).min() == Some(rank(self.redis))
+        let highest_priority = self.redis_in_own_namespace().map(priority).max();
+        highest_priority == Some(priority(self.redis))
     }
 
     /// Returns the server of this Redis, followed by those of its Sentinels.
@@ -150,8 +163,10 @@ impl<'a> ManifestFacts<'a> {
             return false;
         }
         let may_have_replicas = self.replica_count() != Some(0);
-        may_have_replicas
-            || self.redis_in_own_namespace().any(|redis| redis.server.replicas > Some(1))
+        // The pods of any Redis workload with several of them may be replicas, even if the
+        // manifests do not show that.
+        let has_several_pods = |redis: &Redis| redis.server.replicas.is_some_and(|pods| pods > 1);
+        may_have_replicas || self.redis_in_own_namespace().any(has_several_pods)
     }
 
     /// Whether one of [`Self::sentinels`] is evidently meant for this Redis.
@@ -159,11 +174,14 @@ impl<'a> ManifestFacts<'a> {
         if self.redis.replicates || self.watched_by(sentinel).next().is_some() {
             return true;
         }
-        // A stray monitor names a host that the manifests should provide but do not.
+
+        // The Sentinel is unmatched, and this Redis shows no replication. Several pods still
+        // suggest that it is meant, unless the Sentinel names a Service that no file has.
         self.pod_count() > 1 && sentinel.stray_monitor(self.objects).is_none()
     }
 
-    /// Whether every Sentinel of the manifests, in any namespace, evidently watches another Redis.
+    /// Whether no Sentinel in any namespace can be meant for this Redis: either there is none, or
+    /// each of them evidently watches an unrelated Redis.
     pub(in crate::rules) fn has_no_sentinel_anywhere(&self) -> bool {
         self.roles.sentinels.iter().all(|sentinel| {
             let mut watched = self.watched_by(sentinel).peekable();

@@ -80,21 +80,25 @@ struct RedisPrediction {
 }
 
 fn predict_for_redis(facts: &ManifestFacts<'_>, loose_ends: &[LooseEnd<'_>]) -> RedisPrediction {
+    // A Redis that is scaled to zero gets an outlook, but no findings.
     let has_pods = facts.redis.server.replicas != Some(0);
     let predicted = if has_pods { apply_rules(facts, loose_ends) } else { Vec::new() };
     let outlook =
         facts.redis_workload().map(|object| outlook::predict_outlook(facts, object, &predicted));
 
+    // A draft is a finding that has no severity yet.
     let mut drafts = Vec::new();
     for (rule, explanation) in predicted {
         FindingDraft::new(rule, explanation.predicted()).add_to(&mut drafts);
     }
-    // Nothing has run, so there is no observation to pass.
-    let findings = if has_pods { finalize_findings(facts, drafts, None) } else { Vec::new() };
+    let test_run = None;
+    let findings = if has_pods { finalize_findings(facts, drafts, test_run) } else { Vec::new() };
     RedisPrediction { findings, outlook }
 }
 
-/// Returns each prediction of each rule, with that rule.
+/// Returns each prediction of each rule, with that rule. A rule has three functions that predict:
+/// `predict`, whose risks a test run reports too, `check`, whose risks only the command `check`
+/// reports, and `explain_loose_end`.
 fn apply_rules(
     facts: &ManifestFacts<'_>,
     loose_ends: &[LooseEnd<'_>],
@@ -149,7 +153,11 @@ fn report_missing_host(set: &ObjectIndex<'_>, connection: &AppConnection) -> Opt
         Some(fault) => fault.kind == ConnectionFaultKind::Host,
         None => connection.is_external && !client.is_of_compose(),
     };
-    if !is_bare_name || !is_missing || set.named("Service", client.namespace(), host).is_some() {
+    if !is_bare_name || !is_missing {
+        return None;
+    }
+    let has_service = set.named("Service", client.namespace(), host).is_some();
+    if has_service {
         return None;
     }
 
@@ -166,6 +174,7 @@ fn report_missing_host(set: &ObjectIndex<'_>, connection: &AppConnection) -> Opt
         .with_fact_source(FactSource::inferred(
             "the application uses this host and no other files deploy it",
         ))
+        // A Compose service that is only for development gets the lowest severity.
         .only_hint_if(client.development().is_some())
         .predicted();
     Some(FindingDraft::new(&connections::HOST_NOT_FOUND, explanation).finish())
@@ -234,13 +243,11 @@ impl<'a> ManifestFacts<'a> {
         )
     }
 
-    /// Returns how certain the server's number of pods is. Compose also takes that number from its
-    /// command line.
+    /// Returns how certain the server's number of pods is. It is certain only if a Kubernetes
+    /// manifest asks for several. Compose also takes that number from its command line.
     pub(super) fn scale_source(&self, server: &Server) -> FactSource {
-        FactSource::written_if(
-            !self.is_compose(server) && server.replicas > Some(1),
-            "no more are started than these files name",
-        )
+        let is_certain = !self.is_compose(server) && server.replicas.is_some_and(|pods| pods > 1);
+        FactSource::written_if(is_certain, "no more are started than these files name")
     }
 
     /// Whether this Redis has a password or ACL users, or may have them.
@@ -255,7 +262,8 @@ impl<'a> ManifestFacts<'a> {
     /// only known at run time.
     pub(super) fn persistence(&self) -> Option<(bool, bool)> {
         let append_only = self.known_setting_or("appendonly", "no")?.eq_ignore_ascii_case("yes");
-        // With the append-only file on, an unknown `save` setting is tolerated.
+        // An unknown `save` matters only without the append-only file. With that file, Redis
+        // keeps its data either way.
         if !append_only && self.known_setting_or("save", "").is_none() {
             return None;
         }
@@ -290,6 +298,7 @@ impl<'a> ManifestFacts<'a> {
             .into_iter()
             .flat_map(|field| container.items(field))
             .filter_map(|(_, word)| word.as_str());
+        // The ending "sh" covers `/bin/sh`, `bash` and `start.sh`.
         self.redis.hidden_start.is_some()
             || words.any(|word| word.ends_with("sh"))
             || container.workload.containers().any(|other| other.init)
@@ -303,8 +312,14 @@ impl<'a> ManifestFacts<'a> {
         self.pod_count() > 1 && has_copies && !self.is_compose(&self.redis.server)
     }
 
-    /// Whether a probe, such as `livenessProbe`, passes only if Redis answers `PONG`. `None` if
-    /// there is no such probe, or if its result depends on a script.
+    /// Whether a probe, such as `livenessProbe`, passes only if Redis answers `PONG`. Such a probe
+    /// fails while Redis loads its data.
+    ///
+    /// - `Some(true)` for `redis-cli ping | grep PONG`.
+    /// - `Some(false)` for a TCP probe, and for a plain `redis-cli ping`, which exits with 0 at any
+    ///   reply.
+    /// - `None` if there is no such probe, or if its result depends on a script, such as one that
+    ///   looks for `LOADING`.
     pub(super) fn needs_pong(&self, probe: &str) -> Option<bool> {
         let commands = self.probe_commands(probe);
         let mentions = |word: &str| commands.iter().any(|command| command.contains_words(word));

@@ -42,6 +42,8 @@ pub(super) fn predict_outlook(
     predicted: &[(&CauseRule, Explanation)],
 ) -> Outlook {
     let retention = predict_retention(facts, workload, predicted);
+    // Compose has no rollout, so `down` takes its place. Data in the container itself survives a
+    // restart, so in that case the line names the recreate, which loses it.
     let event_names = if !workload.is_of_compose() {
         ["a container restart", "a kill", "a rollout"]
     } else if workload.has_data_in_container() {
@@ -123,7 +125,8 @@ impl DataRetention {
     /// ignores. A result that such a field can decide becomes unknown. The ignored fields that the
     /// other results may depend on are named in `storage`.
     fn allow_for_ignored_fields(&mut self, workload: &Object) {
-        let assumptions = workload.ignored_fields();
+        let ignored_fields = workload.ignored_fields();
+        // If a kill may lose writes, a graceful stop keeps them only because Redis saves then.
         let needs_last_save = self.kill != KeptWrites::All;
         let mut field_names = BTreeSet::new();
         for event in EVENTS {
@@ -133,14 +136,15 @@ impl DataRetention {
                 (true, false) => &[VerdictTopic::Start, VerdictTopic::Stop],
                 (true, true) => &[VerdictTopic::Start, VerdictTopic::Stop, VerdictTopic::LastSave],
             };
-            // The error is an ignored field that can decide the result.
-            match check_against_assumptions(ProposedVerdict::Pass, topics, &assumptions) {
+
+            // `Ok` has the fields that the line must only mention. `Err` has a field that can
+            // decide whether Redis keeps its data.
+            match check_against_assumptions(ProposedVerdict::Pass, topics, &ignored_fields) {
                 Ok(relevant) => {
-                    field_names
-                        .extend(relevant.into_iter().map(|assumption| assumption.subject.as_str()));
+                    field_names.extend(relevant.into_iter().map(|field| field.subject.as_str()));
                 }
-                Err(assumption) => {
-                    self.mark_unknown(&[event], &format!("{} may change that", assumption.subject));
+                Err(field) => {
+                    self.mark_unknown(&[event], &format!("{} may change that", field.subject));
                 }
             }
         }
@@ -213,6 +217,8 @@ fn predict_retention(
     if may_have_replicas(facts) {
         retention.allow_for_failover();
     }
+
+    // A rule lists the events at which its cause may lose data, so that only a run can tell.
     for (rule, _) in predicted {
         retention.mark_unknown(rule.doubtful_events, &format!("see {}", rule.id));
     }
@@ -230,22 +236,27 @@ fn why_unpredictable(
     let redis = facts.redis;
     let server = &redis.server;
     for (rule, explanation) in predicted {
+        // A failure such as a Redis that would not start makes the outlook pointless. A certain
+        // loss of data does not, because that is what the outlook describes.
         let is_fatal = explanation.impact == FindingImpact::Failure && !rule.category.is_loss();
         if is_fatal && explanation.subject == server.id.workload.to_string() {
             return Some(format!("see {}", rule.id));
         }
     }
 
+    // A host with `$` is only known at run time, and may be a pod of this workload.
     let is_other_workload = |host: &String| !host.contains('$') && !server.is_reached_by(host);
     if server.replicas == Some(0) {
         Some("it has 0 replicas".into())
     } else if workload.is_of_compose() && workload.obstacle().is_some() {
+        // The obstacle is the reason why no run can test this service.
         Some("it was not tested".into())
     } else if redis.is_cluster() {
         Some("its cluster must form again".into())
     } else if redis.replicates
         && (facts.pod_count() == 1 || server.configured_masters().any(is_other_workload))
     {
+        // The workload has only replicas, so its data comes from a master elsewhere.
         Some("it copies its master".into())
     } else {
         None
@@ -256,6 +267,8 @@ fn may_have_replicas(facts: &ManifestFacts<'_>) -> bool {
     if facts.redis.replicates || facts.is_watched_by_sentinels() {
         return true;
     }
+
+    // Several pods may replicate each other if only the running container knows `replicaof`.
     facts.pod_count() > 1 && facts.known_setting_or("replicaof", "").is_none()
 }
 
@@ -269,8 +282,8 @@ fn mark_unreported_unknowns(
     let data = &facts.redis.data;
     let needs_last_save = retention.kill == KeptWrites::LastSnapshot;
     let scripts = facts.scripts(server);
-    // The last script is that of the Redis container. In an unofficial image, it calls programs
-    // that only this image has.
+    // The last script is that of the Redis container. It can be judged only in the official image,
+    // because in another one it calls programs that only that image has.
     let own_script = if server.id.image.is_official() { scripts.last() } else { None };
 
     let is_shareable = matches!(data.volume, Volume::Claim { .. } | Volume::HostPath { .. });
@@ -303,6 +316,7 @@ fn mark_unreported_unknowns(
     let has_unknown_file_names = ["dbfilename", "appendfilename", "appenddirname"]
         .iter()
         .any(|name| server.config.unknown(name).is_some());
+    // With `subPathExpr: $(POD_NAME)`, for example, a pod with a new name gets an empty folder.
     let mount = workload.at(&data.mount).unwrap_or(&Value::Null);
     if has_unknown_file_names || !mount["subPathExpr"].is_null() {
         retention.mark_unknown(POD_REPLACEMENTS, "the next pod may read other files");
@@ -336,6 +350,7 @@ fn may_be_on_host_path(facts: &ManifestFacts<'_>) -> bool {
 /// not known to leave them alone.
 fn may_change_data(facts: &ManifestFacts<'_>, script: &Script) -> bool {
     let Some(files) = DataFiles::all(facts, script) else { return false };
+    // Without a command the container runs its image's entry point, which may do anything.
     script.start.is_empty()
         || script.start.iter().any(|command| files.effect_of(command) != DataFileEffect::None)
 }
@@ -349,7 +364,7 @@ fn retention_by_settings(facts: &ManifestFacts<'_>, workload: &Object) -> Option
 
     let (append_only, saves_snapshots) = facts.persistence()?;
     if !append_only && !saves_snapshots && !facts.has_shutdown_flag("save") {
-        // A hook may save.
+        // A `preStop` hook may still save the data, for example with `redis-cli save`.
         if facts.field_value("lifecycle/preStop").is_some() {
             return None;
         }
@@ -359,7 +374,8 @@ fn retention_by_settings(facts: &ManifestFacts<'_>, workload: &Object) -> Option
     let data = &facts.redis.data;
     let is_read_only = data.volume.is_read_only()
         || workload.at(&data.mount).is_some_and(|mount| mount["readOnly"] == true);
-    // The append-only file has a folder of its own, which may be on another volume.
+    // The append-only file has a folder of its own, which may be on another volume. `below` lists
+    // the mounts inside the data directory.
     let has_separate_volume =
         append_only && data.below.iter().any(|(path, _)| path.contains("appendonly"));
     if facts.redis.unknown_dir.is_some() || is_read_only || has_separate_volume {
@@ -389,7 +405,8 @@ fn retention_on_volume(
         Volume::EmptyDir { .. } if is_compose => "an anonymous volume".to_owned(),
         Volume::EmptyDir { .. } => "an emptyDir".to_owned(),
         _ if is_compose => "a volume".to_owned(),
-        // The claim may be missing only because rendering used a made-up value.
+        // Rendering makes up a value that the files lack, and the claim's name may come from such
+        // a value. The line does not show that name.
         Volume::Claim { name, object: None }
             if facts.objects.manifests.may_lack_due_to_stand_in(name) =>
         {
@@ -444,6 +461,7 @@ impl<'a> ClientGroups<'a> {
                 continue;
             }
             let AppConnection { clients, doubtful, workload, dial, fault, .. } = connection;
+            // `dial` is set if the manifests show enough for a test to make the same connection.
             let is_testable = dial.is_some();
             let is_in_same_workload = *workload == facts.redis.server.id.workload;
             for client in clients {
@@ -454,6 +472,7 @@ impl<'a> ClientGroups<'a> {
                     Some(fault) if fault.kind == ConnectionFaultKind::SwitchedOff => {
                         &mut groups.switched_off
                     }
+                    // A fault that strikes only at a restart or a failover is no failure for now.
                     Some(fault) if !fault.kind.needs_restart_or_failover() => &mut groups.failing,
                     _ if is_testable || is_in_same_workload => &mut groups.reaching,
                     _ => &mut groups.possible,
@@ -489,6 +508,7 @@ fn list_clients(clients: &BTreeSet<&str>) -> Option<String> {
     }
 
     let names: Vec<&str> = clients.iter().copied().collect();
+    // One further name is shown too, because it is as short as "1 more".
     if names.len() <= MAX_NAMED_CLIENTS + 1 {
         return Some(join_with_and(&names));
     }
@@ -517,8 +537,9 @@ fn describe_reach(
 
     let server = &facts.redis.server;
     let has_only_tls = server.tls.is_some() && server.port == 0;
-    // `tls-auth-clients` is on by default.
-    let needs_certificate = has_only_tls && server.config.is_on("tls-auth-clients", true);
+    let is_on_by_default = true;
+    let needs_certificate =
+        has_only_tls && server.config.is_on("tls-auth-clients", is_on_by_default);
     if !facts.has_login() && !needs_certificate {
         parts.push("no password".to_owned());
     }
@@ -550,6 +571,7 @@ fn is_open_to_other_machines(facts: &ManifestFacts<'_>, workload: &Object) -> bo
 
     let uses_host_network =
         workload.is_on_host() || facts.field_value("hostNetwork") == Some(&Value::Bool(true));
+    // Without a `bind` setting, Redis listens on every address.
     let listens_on_host = uses_host_network && facts.known_setting_or("bind", "") == Some("");
 
     is_published || listens_on_host || workload.published_redis_port_place().is_some()

@@ -74,9 +74,10 @@ const DOUBTFUL: u8 = 4;
 const UNLIKELY: u8 = 5;
 const LAST_RESORT: u8 = 6;
 
-// If the user has not set a value, these are added to the penalty: the first if no template of
-// Redis reads the value, the second if it belongs to another one of the `COMPONENTS`.
+/// Added to the penalty of a value that the user has not set and no template of Redis reads.
 const UNREAD_PENALTY: u8 = 1;
+/// Added to the penalty of a value that the user has not set and that is for another one of the
+/// [`COMPONENTS`], such as `metrics.resources` in a repair of the master.
 const OTHER_COMPONENT_PENALTY: u8 = 2;
 
 /// The values of a chart by their pointers.
@@ -113,8 +114,9 @@ impl Guess {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct GuessRank {
     penalty: u8,
+    /// `false` sorts first, so values that the user has set come before the chart's defaults.
     is_chart_default: bool,
-    /// Values such as `extraFlags` are tried first.
+    /// In the same way, values such as `extraFlags` come before others.
     lacks_extra_in_name: bool,
     /// The number of keys in the pointer of the value.
     depth: usize,
@@ -129,6 +131,7 @@ impl<'a> ValueGuesser<'a> {
         edits: &'a [Edit],
         repaired: &'a ManifestSet,
     ) -> Self {
+        // `.Values.master.extraFlags` in a template reads the value `/master/extraFlags`.
         let ends_key = |letter: char| !letter.is_alphanumeric() && !"._".contains(letter);
         let mut read_by_templates = BTreeSet::new();
         for (scope, text) in templates {
@@ -233,8 +236,9 @@ impl<'a> ValueGuesser<'a> {
 
     /// Whether the pointer names a component that neither the workload nor the setting names.
     fn belongs_to_other_component(&self, pointer: &str, want: &Want) -> bool {
+        let workload_name = &self.values.key.name;
         let is_wanted_component = |component: &str| {
-            self.values.key.name.contains(component)
+            workload_name.contains(component)
                 || matches!(want, Want::Setting { key, .. } if key.name.contains(component))
         };
         COMPONENTS
@@ -279,12 +283,14 @@ impl<'a> ValueGuesser<'a> {
             return Vec::new();
         }
 
+        // The chart may have a value for just this setting, such as `maxmemoryPolicy`.
         let option = name.trim_start_matches("sentinel ");
         let is_named_like_setting = normalize(last_keys(pointer, 2)).ends_with(&normalize(option));
         if is_named_like_setting && !old.is_object() && !old.is_array() {
             return vec![Guess::single(BEST, pointer, with_type_of(old, value))];
         }
 
+        // A switch such as `aof.enabled` or `persistence.enabled` may turn `appendonly` on.
         if name == "appendonly"
             && let Some(switch_value) = value_to_enable_persistence(pointer, old)
         {
@@ -292,6 +298,7 @@ impl<'a> ValueGuesser<'a> {
             return vec![Guess::single(penalty, pointer, switch_value)];
         }
 
+        // Otherwise the value may take any settings, as `extraFlags` does.
         let Some(penalty) = self.penalty_for_extra_settings(pointer, old) else {
             return Vec::new();
         };
@@ -313,11 +320,13 @@ impl<'a> ValueGuesser<'a> {
             return None;
         }
         if contains_any(key, &SETTINGS_WORDS) {
-            // Such a value often replaces what the chart would write.
+            // A value such as `customConfig` or `args` often replaces what the chart would write.
             let may_replace_defaults = contains_any(key, &["custom", "/args"]);
             return Some(if may_replace_defaults { DOUBTFUL } else { PLAUSIBLE });
         }
 
+        // Any other value that a template reads is tried last. One that holds a single word is
+        // unlikely to be a place for settings.
         let is_single_word =
             old.as_str().is_some_and(|text| !text.is_empty() && !text.contains(['\n', ' ']));
         (self.read_by_templates.contains(pointer) && !is_single_word).then_some(LAST_RESORT)
@@ -336,12 +345,15 @@ impl<'a> ValueGuesser<'a> {
             guesses.push(Guess::single(PLAUSIBLE, pointer, new.clone()));
         }
 
+        // For the field `…/resources/limits/memory`, the value's name is compared with `memory`,
+        // `limits` and `resources`.
         let value_name = normalize(last_key(pointer));
         for ancestor in
             ancestors(&leaf_pointer).take_while(|ancestor| is_distinctive_field(ancestor))
         {
             let field_name = normalize(last_key(ancestor));
             let is_named_alike = value_name.contains(field_name.trim_end_matches('s'));
+            // Many values have these names, so the name alone is no sign.
             let is_common_name =
                 ["type", "command", "exec", "memory", "storage"].contains(&field_name.as_str());
             if !is_named_alike || (is_common_name && !has_same_content) {
@@ -351,6 +363,8 @@ impl<'a> ValueGuesser<'a> {
             // The penalty is one point for other content, and one for a name that is only similar.
             let penalty = u8::from(!has_same_content) + u8::from(value_name != field_name);
             if old.is_object() || old.is_null() {
+                // The value may be a map like the field. For `resources`, set `limits.memory` in
+                // it.
                 let path_below = &leaf_pointer[ancestor.len()..];
                 guesses.push(Guess::single(
                     penalty,
@@ -486,6 +500,7 @@ fn guess_for_claim(
     let penalty = if is_main_switch { BEST } else { PLAUSIBLE };
     let mut guess = Guess::single(penalty, pointer, switch_value);
 
+    // For `persistence.enabled`, look for a value such as `persistence.size`.
     let parent = pointer::parent(pointer).unwrap_or_default();
     let sibling_size = current_values
         .range(parent..)
@@ -503,6 +518,7 @@ fn is_unset_size(pointer: &str, value: &Value) -> bool {
 }
 
 /// Returns the word that the edit writes in the place of the word `old`, if it replaces that word.
+/// An edit from `appendonly no` to `appendonly yes` gives `yes` for `no`.
 fn replacement_word<'e>(edit: &'e Edit, old: &Value) -> Option<&'e str> {
     let Edit::Replace { from, to, .. } = edit else { return None };
     let mut word_pairs = from.split(' ').zip(to.split(' '));

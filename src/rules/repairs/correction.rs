@@ -1,5 +1,6 @@
 //! Writes the advice for a correction: a setting or a field that a failed step of a feature file
-//! expected to have another value.
+//! expected to have another value. For example, a step expects `appendonly yes`, and Redis runs
+//! with `no`.
 //!
 //! If a rule knows why the value is not in force, that rule's advice comes first. Otherwise the
 //! advice is to set the value, provided that this edit passes the *guard*. The guard rejects an
@@ -33,7 +34,8 @@ pub(crate) async fn advise_corrections(
 ) -> Option<(Fix, Option<Place>)> {
     let mut finding = finding_with_advice(facts, requested_fix, place)?;
 
-    // `advise_values` replaces the rollout steps of the fix, so they are added again afterwards.
+    // For a Helm chart, `advise_values` adds the values that make the change. It also replaces the
+    // steps that the user must take before the rollout, so these are added again afterwards.
     let rollout_steps = finding.fix.as_ref()?.steps.clone();
     let place_in_values = match releases {
         Some(releases) => Box::pin(advise_values(facts, releases, &mut finding, redactor)).await,
@@ -54,7 +56,8 @@ fn finding_with_advice(
     place: Option<Place>,
 ) -> Option<Finding> {
     for correction in &requested_fix.corrections {
-        // If the files have the value already, something else changes it at run time.
+        // If the files have the value already, something else changes it at run time, and an edit
+        // would not help.
         if is_in_manifests(facts, correction) {
             return None;
         }
@@ -81,6 +84,7 @@ fn finding_with_advice(
     let mut fix = requested_fix.clone();
     fix.text = format!("{} {}", requested_fix.text, sentences.join(" ")).trim().to_owned();
 
+    // A proposal makes the edits in memory, so that the guard can judge the result.
     match Proposal::for_finding(facts.objects.manifests, facts, &finding) {
         Some(proposal) => {
             let accepted =
@@ -114,6 +118,8 @@ fn explain_ignored_setting(
         let Some(proposal) = Proposal::for_finding(facts.objects.manifests, facts, &cause) else {
             continue;
         };
+        // The finding is the cause if its repair brings all wanted values into force. Only its fix
+        // is shown, so the explanation goes before the text of the fix.
         if has_all_corrections(&proposal.after, facts, correction_finding) {
             cause.fix.as_mut()?.text.insert_str(0, &format!("{} ", cause.text));
             return Some(cause);
@@ -149,6 +155,7 @@ fn describe_setting(facts: &ManifestFacts<'_>, name: &str, value: &str) -> Optio
         describe_quorum(facts, value)
     } else if PER_MASTER_OPTIONS.contains(&name) {
         let monitor = server_with_setting(facts, name)?.config.sentinel_option("monitor")?;
+        // The words after `sentinel` are `monitor NAME HOST PORT QUORUM`.
         let master = monitor.values.get(1)?;
         Some(format!("Set `sentinel {name} {master} {value}`, below `sentinel monitor`."))
     } else if is_sentinel_option(name) {

@@ -53,6 +53,7 @@ pub(crate) async fn repair(
     let index = &ObjectIndex::with_root(set, root);
     let roles = &Roles::from_index(index);
     let redis = concerned_redis(roles, finding).next()?;
+    // The use of the Redis is taken from the manifests alone, and makes no finding a mere hint.
     let stated_use = None;
     let hides_findings = false;
     let usage =
@@ -158,6 +159,9 @@ impl ManifestFacts<'_> {
             return security_field("runAsGroup").and_then(Value::as_u64).or(Some(user));
         }
 
+        // The container starts as root. Up to Redis 7, the image's entry point gives the volume to
+        // the user `redis`. That of Redis 8 leaves a new disk to root, because it has `lost+found`.
+        // With a `command` of its own, the container does not run that entry point.
         let image = &self.redis.server.id.image;
         let is_redis_8_or_later = image.family() == Some(ImageFamily::Redis)
             && image.major().is_none_or(|major| major >= 8);
@@ -200,6 +204,7 @@ impl ManifestFacts<'_> {
 
         let claim_name = self.free_claim_name()?;
         let mut claim = Self::new_claim(&claim_name);
+        // The claim names a namespace only if the workload's file does.
         if object.places.contains_key("/metadata/namespace") {
             claim["metadata"]["namespace"] = object.namespace().into();
         }
@@ -235,8 +240,9 @@ impl ManifestFacts<'_> {
     fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
         let program = self.program_of(server);
         let mut lines = self.command_and_file_lines(server);
-        // A line of a script counts only if it is known to start the server. It may also be part
-        // of a message, or of a file that nothing runs.
+        // `server.starts` has the locations at which the server is known to start. A line of a
+        // script must be among them, because `redis-server` may also appear in an `echo`, or in a
+        // file that nothing runs.
         lines.retain(|(_, place)| {
             !is_inside_text(place) || server.starts.iter().any(|start| is_same_line(start, place))
         });
@@ -249,8 +255,9 @@ impl ManifestFacts<'_> {
 
     /// Returns the shortest line that starts this server, preferably a line of a script.
     pub(super) fn start_line(&self, server: &Server) -> Option<(String, Place)> {
-        // `lines` returns the items of `command` and `args` one by one, and then joined into one
-        // line. Reversing makes the earliest of equally good lines win.
+        // For `sh -c "redis-server x.conf"`, both the last item and the joined command are start
+        // lines. The shorter one is the item. Among equals `max_by_key` takes the last, so
+        // reversing makes the earliest win.
         self.start_lines(server)
             .into_iter()
             .rev()
@@ -266,7 +273,8 @@ impl ManifestFacts<'_> {
             return start_lines;
         }
 
-        // No line names the server, but the container's own script may run its arguments.
+        // No line names the server, but a script in the container's `command` may end with
+        // `exec "$@"`, which starts the server that `args` names.
         let Some(container) = self.container(server) else { return Vec::new() };
         let exec_lines: Vec<&str> = container
             .items("command")
@@ -300,8 +308,9 @@ impl ManifestFacts<'_> {
             container.items("command").map(|(_, word)| map_word(word)).collect();
         let has_args = container.items("args").next().is_some();
 
-        // The script names the program itself if no quotes are needed. Otherwise the old command
-        // is passed to the script as its parameters.
+        // If the old command needs no quotes, the script names it: `exec redis-server "$@"`.
+        // Otherwise `program` is `None`, the script has just `exec "$@"`, and gets the command as
+        // parameters.
         let program = if command.is_empty() {
             Some(official_entry_point(&container, has_args)?.to_owned())
         } else {
@@ -358,6 +367,8 @@ impl ManifestFacts<'_> {
             return Some(script_edits);
         }
 
+        // Without a script, the words go to the list in `args` or `command`, or to a new list. The
+        // `command` of a Compose service means what `args` means in Kubernetes.
         let container = self.container(server)?;
         let object = container.workload.object;
         let values: Vec<Value> = words.iter().map(|word| (*word).into()).collect();
@@ -391,6 +402,7 @@ impl ManifestFacts<'_> {
         let is_start_line =
             |word: &str| self.start_line(server).is_some_and(|(line, _)| line == word);
 
+        // A script of one line is a single item of the command, as in `sh -c "redis-server …"`.
         let has_script = !self.start_lines_in_script(server).is_empty() || words.any(is_start_line);
         if has_script {
             self.add_arguments(server, &[arguments])
@@ -479,8 +491,8 @@ fn change_setting(
     if is_known_only_at_run_time || old_value.is_empty() {
         return None;
     }
-    // The file may spell `replica-priority` as `slave-priority`, so only the end of the name is
-    // searched for.
+    // The file may spell `replica-priority` as `slave-priority`, so only `-priority` is searched
+    // for. A name without `replica` stays whole.
     let name = name.rsplit("replica").next()?;
 
     let mut edits = Vec::new();
@@ -567,7 +579,8 @@ fn is_server_program(word: &Value) -> bool {
     word.as_str().is_some_and(|word| word.ends_with("-server") && !word.contains(' '))
 }
 
-/// Whether the location is a line of a script or a config file. Such lines have no column.
+/// Whether the location is a line within a script or a config file, and not a YAML field or list
+/// item. Such lines are marked by column 0.
 fn is_inside_text(place: &Place) -> bool {
     place.column == 0
 }

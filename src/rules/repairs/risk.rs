@@ -26,8 +26,9 @@ const LOADING_SETTINGS: [(&str, &str); 7] = [
     ("cluster-config-file", "nodes.conf"),
 ];
 
-/// Returns all words of a setting, and not only its value. Redis refuses a line with too many
-/// words, so a repair that only removes the extra words also changes the setting in force.
+/// Returns all words after the name of a setting, and not only the first. Redis refuses a line with
+/// too many, such as `appendonly yes # durable`. A repair that removes the extra words puts the
+/// setting into force, so it must count as a change.
 fn setting_words<'r>(redis: &'r Redis, name: &str, default: &'r str) -> Vec<&'r str> {
     match redis.server.config.setting(name) {
         Some(setting) => setting.values.iter().map(String::as_str).collect(),
@@ -43,11 +44,12 @@ fn is_changed(old: &Redis, new: &Redis, name: &str, default: &str) -> bool {
 /// them, and it gets no volume that exists already.
 pub(super) fn has_no_old_files(set: &ObjectIndex<'_>, old: &Redis, new: &Redis) -> bool {
     let Some(workload) = set.get(&old.server.id.workload) else { return false };
-    // Docker Compose keeps an anonymous volume.
+    // Even without a mount, Docker Compose may have kept the files on an anonymous volume.
     if workload.is_of_compose() {
         return false;
     }
 
+    // `set` and `workload` are from before the repair, so what they lack is new.
     let is_new_volume = match &new.data.volume {
         Volume::Claim { object: Some(claim), .. } => set.get(claim).is_none(),
         Volume::Template { .. } => workload.at("/spec/volumeClaimTemplates").is_none(),
@@ -79,6 +81,7 @@ struct DataLocation<'a> {
     dir: &'a str,
     volume: &'a Volume,
     mount_path: &'a str,
+    /// The volumes that are mounted within the data directory, with their paths.
     mounts_below: &'a [(String, Volume)],
     sub_path: Option<&'a Value>,
     sub_path_expr: Option<&'a Value>,

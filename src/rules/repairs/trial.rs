@@ -120,8 +120,8 @@ fn run_trials(
     // Overlays get the same advice for a line of their base, so each edit is tried once.
     let advice_by_edit: HashMap<_, &AppliedAdvice<'_>> =
         applied_advice.iter().flatten().map(|advice| (&advice.edit_key, advice)).collect();
-    let advice_by_edit = Vec::from_iter(advice_by_edit);
-    let affected = parallel_map(&advice_by_edit, |(edit_key, advice)| {
+    let distinct_edits = Vec::from_iter(advice_by_edit);
+    let affected = parallel_map(&distinct_edits, |(edit_key, advice)| {
         (*edit_key, trials.try_on_other_sites(advice))
     });
     let affected_by_edit: HashMap<_, _> = affected.into_iter().collect();
@@ -201,7 +201,8 @@ fn may_be_side_effect(finding: &Finding, fixed: &Finding) -> bool {
         return false;
     }
 
-    // Once Redis keeps its data, the other risks to that data show up. They are not the fault of
+    // Once Redis keeps its data, the other risks to that data show up. For example, a Redis that
+    // gets a volume may then be reported for lacking an append-only file. That is not the fault of
     // the change, because the data was lost anyway before.
     let is_only_uncovered = category(&fixed.id).is_loss()
         && (category(&finding.id).is_loss() || finding.severity == Severity::Warning);
@@ -219,7 +220,8 @@ struct RedisSite<'t> {
 /// The line of the user's files that decides a value of a chart.
 struct ValueLine {
     place: Place,
-    /// Whether a new value would be written to the same file.
+    /// Whether the advice would write the new value to the file of this line. If it would go to
+    /// another file, the line stays as it is, and those who share it are not affected.
     is_edited: bool,
 }
 
@@ -277,6 +279,7 @@ impl<'t> RedisSite<'t> {
     /// comes from no chart, or there is no such line.
     fn value_line(&self, key: &str) -> Option<ValueLine> {
         let values = self.deployment.releases.values_for(self.own_workload()?)?;
+        // Only the location of this change is of interest, so any new value will do.
         let change = [(format!("/{}", key.replace('.', "/")), Value::Null)];
         let place = values.place(&change)?;
         let edits = values.edits(&change).unwrap_or_default();
@@ -437,9 +440,9 @@ impl<'t> AdviceTrials<'t> {
         // Releases of one chart share its templates, but not their values. So an edit for one
         // release never equals that for another.
         let release = (!site.deployment.releases.is_empty()).then_some((system, &finding.subject));
-        let lines: Vec<_> =
+        let lines_and_values: Vec<_> =
             changes.iter().map(|change| (&change.written, &change.difference.after)).collect();
-        let edit_key = format!("{} {release:?} {lines:?}", finding.id);
+        let edit_key = format!("{} {release:?} {lines_and_values:?}", finding.id);
 
         Some(AppliedAdvice { site, finding, changes, edit_key, caused })
     }
@@ -455,15 +458,17 @@ impl<'t> AdviceTrials<'t> {
     ) -> Vec<Finding> {
         let after = apply_changes(before, changes);
 
-        // `before` holds only some of the clients that show what the Redis is used for. So all but
-        // the connections comes from the whole deployment.
+        // The clients show whether the Redis is a cache or a queue, and `before` holds only some of
+        // them. So the use is taken from the whole deployment. Only the connections, which the
+        // change may break, are worked out from the objects of the trial.
         let usage = |applications: &ApplicationAnalysis, redis: &Redis| RedisUsage {
             connections: self.config.usage(applications, redis).connections,
             ..self.config.usage(&site.deployment.applications, redis)
         };
         let mut caused = new_findings([before, &after], fixed, usage);
 
-        // The findings must point at the lines that the user's files have now.
+        // The change may have added lines to a script or config file. The findings must point at
+        // the lines that the user's files have now, so that shift is undone.
         let shifts = LineShift::between(before, &after);
         for finding in &mut caused {
             for shift in &shifts {
@@ -487,6 +492,7 @@ impl<'t> AdviceTrials<'t> {
         if let Some(workload) = advice.site.own_workload()
             && advice.site.deployment.releases.values_for(workload).is_some()
         {
+            // The key names the value that the advice sets. It is empty if none was found.
             let key = advice.finding.values_key.as_deref().unwrap_or_default();
             let Some(edited_line) = advice.site.value_line(key) else { return Vec::new() };
             if key.is_empty() || !edited_line.is_edited {
@@ -513,13 +519,15 @@ impl<'t> AdviceTrials<'t> {
             let fields_by_line = self.fields_by_line.get_or_init(|| self.index_fields_by_line());
             let Some(fields) = fields_by_line.get(&written.place) else { continue };
 
-            // The changed field may lie below the written one, if the advice adds it.
+            // The changed field may lie below the written one. If the advice adds a memory limit to
+            // `resources`, the path below is `/limits/memory`.
             let path_below = &difference.pointer[written.pointer.len()..];
             let was_text = difference.before.as_ref().is_some_and(Value::is_string);
             for field in fields {
                 let pointer = [field.pointer, path_below].concat();
-                // One line of a Compose file gives several fields, so the pointers must match. A
-                // text is exempt, because each ConfigMap may hold the same file under another key.
+                // One line of a Compose file gives several fields, and only the one with the same
+                // pointer changes. A text may have any pointer, because two ConfigMaps may hold the
+                // same file under different keys.
                 let is_same_field = field.pointer == written.pointer || was_text;
                 let has_same_value = field.object.at(&pointer) == difference.before.as_ref();
                 let has_own_advice = self
@@ -575,6 +583,7 @@ impl<'t> AdviceTrials<'t> {
             self.findings_caused_by(site, &site.relevant_objects(), &changes, advice.finding);
 
         let usage = self.config.usage(&site.deployment.applications, site.redis);
+        // A Redis for development, a cache and a replica have no data to protect.
         let needs_its_data = usage.development.is_none()
             && usage.kind() != Some(Use::Cache)
             && !site.redis.replicates;
@@ -653,6 +662,7 @@ impl AppliedAdvice<'_> {
             .filter(|other| !std::ptr::eq(other.site.redis, self.site.redis))
             .collect();
 
+        // The stronger warning: another site would get a finding that this one does not get.
         let is_additional =
             |caused_finding: &&Finding| self.caused.iter().all(|own| own.id != caused_finding.id);
         let mut harmed = Vec::new();
@@ -672,6 +682,7 @@ impl AppliedAdvice<'_> {
             ));
         }
 
+        // The weaker warning: the change itself is a risk to the data that another site has.
         let first_other = others.first()?;
         let is_unsafe = self.finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data);
         if !is_unsafe && !self.turns_eviction_on() {

@@ -22,8 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const REPEATABLE_SETTINGS: [&str; 5] =
     ["save", "rename-command", "user", "loadmodule", "client-output-buffer-limit"];
 
-// One value that switches persistence on may change all of these settings and fields. The module
-// `guard` checks separately that none of them gets weaker.
+// A single chart value, such as `persistence.enabled: true`, may change all the settings and fields
+// in the next three lists. The module `guard` checks separately that none of them gets weaker.
 const PERSISTENCE_SETTINGS: [&str; 4] = ["appendonly", "appendfsync", "save", "dir"];
 const STORAGE_FIELDS: [&str; 4] =
     ["volumes", "volumeMounts", "volumeClaimTemplates", "persistentVolumeClaimRetentionPolicy"];
@@ -44,11 +44,12 @@ pub(super) struct SettingKey {
 
 /// One result that the chart must render.
 pub(super) enum Want {
-    /// A claim holds the data of this workload. `size` is a quantity such as `1Gi`.
+    /// A PersistentVolumeClaim holds the data of this workload. `size` is a quantity such as `1Gi`.
     Claim { workload: ObjectKey, size: String },
     /// A setting has this value. `None` means that the setting is absent.
     Setting { key: SettingKey, value: Option<String> },
-    /// The field of this difference has the value that the repair gives it.
+    /// A field of an object has the value that the repair gives it, which is the `after` of this
+    /// difference.
     Field(Difference),
 }
 
@@ -93,8 +94,9 @@ impl Rendering {
         match want {
             Want::Claim { workload, .. } => {
                 let Some(redis) = self.redis(workload) else { return false };
-                // The objects must define the claim: to name an existing one would be a guess.
-                // Several pods must not share one claim.
+                // A value such as `existingClaim: data` only names a claim, which may not exist. So
+                // the objects must define the claim themselves. Also, several pods must not share
+                // one claim.
                 let defines_claim = redis.claim_size(&ObjectIndex::new(&self.set)).is_some();
                 let has_claim_per_pod = redis.server.replicas == Some(1)
                     || matches!(redis.data.volume, Volume::Template { .. });
@@ -124,7 +126,8 @@ impl Rendering {
         changed
     }
 
-    /// Returns the words that a field has in these objects, without comments.
+    /// Returns the words that a field has in these objects, without comments. Fields are compared
+    /// by their words, because a chart may write the same setting in another order or form.
     fn words_of_field(&self, field: &Difference) -> BTreeSet<String> {
         let Some(object) = self.set.get(&field.key) else { return BTreeSet::new() };
         // `text_at` decodes the data of a Secret. It finds only strings.
@@ -176,7 +179,7 @@ pub(super) fn settings(server: &Server) -> BTreeMap<String, String> {
     let mut in_force = BTreeMap::<String, String>::new();
     for name in server.config.names() {
         for line in server.config.settings(name) {
-            // The first word after `sentinel` is part of the name.
+            // The first word after `sentinel` is part of the name, as in `sentinel monitor`.
             let (full_name, value) = match line.values.split_first() {
                 Some((option, values)) if name == "sentinel" => {
                     (format!("{name} {option}"), values.join(" "))
@@ -237,7 +240,9 @@ impl RepairGoal {
         let removed_words = before.words_missing_in(after, &changed_fields);
         let settings = before.changed_settings(after);
 
-        // If the repair only adds settings, the chart may write them in any field. If it adds other
+        // If the repair only adds settings, the chart may write them in any field. For example, the
+        // repair adds `--appendonly yes` to `args`, and the chart writes `appendonly yes` into a
+        // ConfigMap. So those fields are not wanted, only the settings. If the repair adds other
         // words too, such as a new script, the changed fields themselves are wanted.
         if !settings.is_empty() {
             let setting_words: BTreeSet<String> = settings
@@ -253,6 +258,7 @@ impl RepairGoal {
         }
 
         let mut wants = Vec::new();
+        // If the repair only mounts an existing claim at the data folder, no new claim is needed.
         let moves_mount = changed_fields.iter().any(|field| field.pointer.ends_with("/mountPath"));
         if let Some(redis) = redis_needing_claim
             && !moves_mount
@@ -260,6 +266,7 @@ impl RepairGoal {
         {
             let workload = redis.server.id.workload.clone();
             wants.push(Want::Claim { workload, size: new_claim_size(before, redis) });
+            // Any claim will do, so the volumes and mounts that the repair writes are not wanted.
             changed_fields.retain(|field| !is_storage(field));
         }
         for setting in settings {
@@ -284,9 +291,10 @@ impl RepairGoal {
         self.spared_workloads = workloads.filter(|other| limit(other) != limit(workload)).collect();
 
         let spared = &self.spared_workloads;
-        self.wants.retain(
-            |want| !matches!(want, Want::Setting { key, .. } if spared.contains(&key.workload)),
-        );
+        self.wants.retain(|want| match want {
+            Want::Setting { key, .. } => !spared.contains(&key.workload),
+            Want::Claim { .. } | Want::Field(_) => true,
+        });
     }
 
     pub(super) fn wants_claim(&self) -> bool {
@@ -323,6 +331,7 @@ impl RepairGoal {
             .flat_map(|setting| words_of_setting(setting.key, setting.old))
             .collect();
         // Those fields may only lose words that the repair removes or that a changed setting had.
+        // Otherwise, a value that replaces the whole `args` could drop other options unnoticed.
         before.words_missing_in(after, &other_fields).iter().all(|word| {
             // A script may repeat a number that has changed, such as the grace period.
             let is_number = word.parse::<u32>().is_ok();
@@ -361,6 +370,7 @@ impl RepairGoal {
 /// Returns the size of a new claim for this Redis, in whole GiB.
 fn new_claim_size(rendering: &Rendering, redis: &Redis) -> String {
     let memory_limit = redis.memory_limit(&ObjectIndex::new(&rendering.set));
+    // If neither limit is known, one byte is assumed, which rounds up to `1Gi`.
     let bytes = redis.maxmemory().flatten().or(memory_limit).unwrap_or(1);
     format!("{}Gi", bytes.saturating_mul(CLAIM_SIZE_FACTOR).div_ceil(GIB))
 }
@@ -368,12 +378,14 @@ fn new_claim_size(rendering: &Rendering, redis: &Redis) -> String {
 /// Whether `field` is the wanted change, a part of it, or the same change in another workload or
 /// container.
 fn is_wanted_change(field: &Difference, wanted: &Difference) -> bool {
+    // One chart value may set, for example, `…/limits/memory` in several containers at once.
     let has_same_last_keys =
         field.pointer.rsplit('/').take(2).eq(wanted.pointer.rsplit('/').take(2));
     if has_same_last_keys && field.before == wanted.before && field.after == wanted.after {
         return true;
     }
 
+    // The repair may want a whole `resources`, while the difference is only its `limits/memory`.
     let Some(pointer_below_wanted) = field.pointer.strip_prefix(&wanted.pointer) else {
         return false;
     };

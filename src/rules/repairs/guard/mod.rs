@@ -54,15 +54,16 @@ const KUSTOMIZE_HASH_LENGTH: usize = 10;
 pub(crate) struct AcceptedRepair {
     /// The workloads that the repair may change.
     pub(crate) workloads: BTreeSet<String>,
-    /// Warnings on how the repair can harm existing data. A test run has no such data.
+    /// Warnings on how the repair can harm existing data, such as a lower `maxmemory`. A test run
+    /// has no such data.
     pub(crate) risks: Vec<String>,
-    /// Warnings on how the repair changes the data that Redis starts with. A test rollout may miss
-    /// that, because the old manifests may not even start.
+    /// Warnings on how the repair changes the data that Redis starts with, such as a new `dir`. A
+    /// test rollout may miss that, because the old manifests may not even start.
     pub(crate) initial_data_changes: Vec<String>,
     /// Steps to take once before the rollout.
     pub(crate) preparations: Vec<String>,
-    /// Those of the warnings that are about old files, if Redis starts on a volume that cannot have
-    /// any.
+    /// The warnings from the first two lists that [`Self::cautions`] leaves out. They are about
+    /// files from before the repair, and this Redis starts on a volume that cannot have any.
     needless_warnings: Vec<String>,
 }
 
@@ -130,7 +131,8 @@ fn reject_sentinels_of_cluster(old: &AnalyzedSet<'_>, subject: &str) -> Result<(
     Ok(())
 }
 
-/// Whether a repair of `subject` and its servers may make this difference to the objects.
+/// Whether a repair of `subject` and its servers may make this difference to the objects. A
+/// difference with an empty JSON pointer adds or removes a whole object.
 fn is_allowed(
     difference: &Difference,
     old: &AnalyzedSet<'_>,
@@ -150,6 +152,7 @@ fn is_allowed(
         "ConfigMap" => true,
         // The Helm values in Flux's and Argo CD's objects may change. They are judged by the
         // objects that the chart renders from them.
+        // For Flux, that is `/spec/values`.
         "HelmRelease" => pointer.split('/').nth(2) == Some("values"),
         "Application" => pointer.split('/').any(|token| token == "helm"),
         _ => {
@@ -261,6 +264,7 @@ fn judge_effects(
 
     for old_redis in &old.roles.redis {
         let Some(new_redis) = new.redis(&old_redis.server) else { continue };
+        // A replica refuses writes, so clients that write through such a Service would fail.
         let becomes_replica = new_redis.replicates && !old_redis.replicates;
         if becomes_replica && let Some(service) = new.service_for_writes(new_redis) {
             return Err(format!(
@@ -286,14 +290,17 @@ fn add_data_risks(
 
     let old_and_new_workload =
         old_set.get(&old.server.id.workload).zip(new_set.get(&new.server.id.workload));
-    // A new script that converts the snapshot to an append-only file has its own warning, which
-    // replaces the one about `appendonly`.
+    // Collect the warnings about files from before the repair. A repair that turns `appendonly` on
+    // may add a script that converts the snapshot to an append-only file. That script has its own
+    // warning, which replaces the one about `appendonly`.
     let conversion_warning = old_and_new_workload.and_then(risk::stale_append_only_file);
     let mut file_warnings = Vec::new();
     if conversion_warning.is_none() {
         file_warnings.extend(risk::changed_append_only(old, new));
     }
     file_warnings.extend(risk::changed_initial_data(old_set, old, new_set, new));
+
+    // If there can be no such files, the warnings are still recorded, but reports omit them.
     if risk::has_no_old_files(old_set, old, new) {
         accepted.needless_warnings.extend_from_slice(&file_warnings);
         accepted.needless_warnings.extend(conversion_warning.clone());
@@ -461,6 +468,7 @@ impl<'s> AnalyzedSet<'s> {
             .servers()
             .filter(|server| server.id.workload.namespace == *namespace)
             .partition(is_subject);
+        // Add linked servers until none is left, so that a replica of a replica is found too.
         while let Some(next) = others.iter().position(|other| self.is_linked(other, &members)) {
             members.push(others.remove(next));
         }
@@ -486,8 +494,9 @@ impl<'s> AnalyzedSet<'s> {
 
         // A script may choose the master. So a follower that names no Redis of the manifests may
         // follow any of them.
-        follower.names_as_master(master)
-            || !self.roles.redis.iter().any(|redis| follower.names_as_master(&redis.server))
+        let names_any_redis =
+            || self.roles.redis.iter().any(|redis| follower.names_as_master(&redis.server));
+        follower.names_as_master(master) || !names_any_redis()
     }
 
     /// Whether the object is a workload, a Service or a claim of these servers.
@@ -527,10 +536,11 @@ impl<'s> AnalyzedSet<'s> {
 
         let mut contents = Vec::new();
         for file in self.set.mounted_files(container) {
-            // A sidecar often mounts the whole ConfigMap of its Redis. Any other container mounts a
-            // file to read it, unless that is the config file of a server.
-            let may_be_unused = is_sidecar || is_server_config(&file.path);
-            if !may_be_unused || command_and_env.contains(&file.path) {
+            // A container usually mounts a file to read it. But a sidecar often mounts the whole
+            // ConfigMap of its Redis, and any container may get a `redis.conf` that way. Such a
+            // file counts only if the command or a variable names it.
+            let is_mounted_for_reading = !is_sidecar && !is_server_config(&file.path);
+            if is_mounted_for_reading || command_and_env.contains(&file.path) {
                 contents.push(file.content);
             }
         }

@@ -56,12 +56,14 @@ pub(crate) async fn advise_values(
     }
     let values = releases.values_for(workload(facts, finding)?)?;
 
-    // The result of a search is cached, unless the search ran out of time.
+    // The searches share a cache of results and a budget of time. A search that used up the budget
+    // may have missed values, so its result is not cached.
     let mut searches = values.searches().await;
     let fix = finding.fix.as_ref()?;
     let cache_key =
         format!("{} {} {:?} {:?}", finding.id, finding.subject, fix.kind, fix.corrections);
     if !searches.results.contains_key(&cache_key) && !searches.budget.is_exhausted {
+        // Only the time between `resume` and `end_step` counts against the budget.
         searches.budget.resume();
         let result = Box::pin(search(facts, &values, finding, &mut searches)).await;
         searches.budget.end_step();
@@ -76,7 +78,9 @@ pub(crate) async fn advise_values(
             .push_str(" The search for the chart's values ran out of time; `fix` searches longer.");
         return None;
     };
-    add_to_advice(result?, &values, finding, redactor)
+    // A finished search may have found no values.
+    let proven = result?;
+    add_to_advice(proven, &values, finding, redactor)
 }
 
 /// Writes proven values and their cautions into the advice. Returns the line in the user's files
@@ -94,8 +98,8 @@ fn add_to_advice(
     let key = dotted_path(first_pointer);
 
     fix.set_rollout_steps(risks, preparations);
-    // A report must not show a password. If the user pasted the value without its password, that
-    // would change the login.
+    // A report must not show a password. It does not show redacted values either: pasting those
+    // would change the password of Redis.
     let redacted_yaml = redactor.redact_source(&yaml);
     let holds_password = redacted_yaml != yaml;
     if holds_password {
@@ -144,6 +148,7 @@ async fn search(
 ) -> Option<ProvenValues> {
     // Kustomize may rename the workload. The search works on the chart's own output, so it makes
     // the finding use the name that the chart gives.
+    // `values.objects` is that output, and `values.key` is the key of the workload in it.
     let applied_workload = workload(facts, finding)?;
     let before = Rendering::new(values.objects.clone());
     let finding = &Finding {
@@ -153,16 +158,20 @@ async fn search(
         ..finding.clone()
     };
 
+    // Apply the rule's repair in memory. Without one, the search may still look for a claim.
     let unchanged = || Proposal { edits: Vec::new(), after: values.objects.clone() };
     let Proposal { edits, after } =
         Proposal::for_finding(&values.objects, facts, finding).unwrap_or_else(unchanged);
     let repaired = Rendering::new(after);
 
+    // These repairs need a PersistentVolumeClaim for the data. The second rule has no edits for a
+    // cache that turns persistence off on purpose, and such a cache needs no claim.
     let needs_claim = category(&finding.id) == Category::NoVolume
         || (finding.id == empty_master_wipes_replicas::RULE.id && !edits.is_empty());
     let redis_without_claim = if needs_claim { before.redis(&values.key) } else { None };
     let mut goal = RepairGoal::between(&before, &repaired, redis_without_claim);
     if finding.id == out_of_memory::RULE.id {
+        // A `maxmemory` that suits this workload does not suit one with another memory limit.
         goal.spare_workloads_with_other_limit(&before, &values.key);
     }
 
@@ -184,6 +193,7 @@ async fn search(
     let candidates = ValueGuesser::new(values, &templates, &edits, &repaired.set);
     let accepted = search.run(&candidates, searches).await?;
 
+    // With random templates, a guess may have worked only by chance.
     let is_random = templates.iter().any(|(_, text)| depends_on_chance(text));
     if is_random && !search.is_reproducible(&accepted, searches).await {
         return None;
@@ -207,10 +217,11 @@ fn predicted_errors(
 
 /// Whether a template uses a random value or the time for anything but a password.
 fn depends_on_chance(template: &str) -> bool {
+    // Charts generate passwords for their Secrets, in which they are encoded with `b64enc`.
     let lines = template
         .lines()
         .filter(|line| !line.contains("b64enc") && !mentions(line, &[SecretKind::Password]));
-    // An action is the text between `{{` and `}}`.
+    // An action is the text between `{{` and `}}`. One with `/*` is a comment.
     let actions =
         lines.flat_map(|line| line.split("{{").skip(1)).filter_map(|rest| rest.split("}}").next());
     let mut words = actions
@@ -269,7 +280,7 @@ impl ValueSearch<'_> {
     }
 
     /// Whether the search may succeed without this result. A claim helps even if the chart has no
-    /// value for a field that should come with it.
+    /// value for a field that should come with it, such as `fsGroup`.
     fn is_optional(&self, want: &Want) -> bool {
         self.goal.wants_claim() && matches!(want, Want::Field(_))
     }
@@ -358,6 +369,8 @@ impl ValueSearch<'_> {
     ) -> Option<AcceptedValues> {
         let after = Rendering::new(self.values.render(&changes, searches).await?);
 
+        // A switch such as `persistence.enabled` changes several settings and fields at once. That
+        // is allowed only if persistence is what the repair wants.
         let wants_append_only =
             matches!(want, Want::Setting { key, .. } if key.name == "appendonly");
         let sets_only_booleans = changes.iter().all(|(_, value)| value.is_boolean());
@@ -408,6 +421,7 @@ impl ValueSearch<'_> {
             preparations.push(step.into());
         }
 
+        // Only optional results can still be missing: the fields that should come with a claim.
         for want in self.goal.wants.iter().filter(|want| !after.has(want)) {
             let Want::Field(field) = want else { continue };
             let name = dotted_path(&field.pointer);
@@ -432,6 +446,8 @@ impl ValueSearch<'_> {
             );
         }
 
+        // Redis saves when it stops if snapshots are on, unless the finding says that it is killed
+        // before it can.
         let saves_at_stop = !redis.server.config.saves().is_empty()
             && self.finding.id != grace_period_too_short::RULE.id;
         let has_append_only_file = after
