@@ -207,6 +207,7 @@ impl Case {
         for case in passwords::hide_in_names(cases).await {
             let redis_names =
                 if case.tests_one_redis() { case.subject.redis().await } else { Vec::new() };
+            // With a single Redis the case stays as it is, and its field `redis` stays `None`.
             if redis_names.len() < 2 {
                 expanded.push(case);
                 continue;
@@ -226,11 +227,14 @@ impl Case {
         Self { redis: Some(index), scenario: Arc::new(scenario), ..self.clone() }
     }
 
-    /// Whether this case can be skipped, because its event runs on another Redis of the same
-    /// replication set (a master with its replicas, or the shards of a Cluster).
+    /// Tries to leave this case to another Redis of the same replication set (a master with its
+    /// replicas, or the shards of a Cluster). Returns `true` if its event runs there, so that the
+    /// case can be skipped. For example, of three shards that are configured alike, only the first
+    /// has its pod deleted.
     ///
-    /// That other Redis is called the representative. The first call chooses all representatives.
-    /// From then on, their results count for the Redis servers that they represent.
+    /// That other Redis is called the representative. The first call chooses all representatives,
+    /// and adds remarks about them to the report. From then on, their results count for the Redis
+    /// servers that they represent.
     pub(crate) async fn is_represented(&self) -> bool {
         let Some(redis) = self.redis else { return false };
         let Some(event) = self.tagged_event() else { return false };
@@ -238,8 +242,8 @@ impl Case {
         let Ok((set, _)) = subject.needed().await else { return false };
         let applications = subject.applications().await;
 
-        // The results of an application are listed beside the results for the data of its own
-        // Redis, so that Redis must be tested itself.
+        // If the user's applications run, the report shows how each one behaved beside what
+        // happened to the data of its Redis. So every Redis must be tested itself.
         if subject.runs_applications() {
             return false;
         }
@@ -266,8 +270,9 @@ impl Case {
         }
     }
 
-    /// Drops the cases that [`Self::for_each_redis`] made for these workloads. One case always
-    /// stays, so that there is a report.
+    /// Drops the cases that [`Self::for_each_redis`] made for these workloads. They are recognized
+    /// by the name that it appended. If that would drop every case, the first one stays, so that
+    /// there is a report.
     pub(crate) fn without_redis(mut cases: Vec<Self>, workloads: &[String]) -> Vec<Self> {
         let is_skipped = |case: &mut Self| {
             workloads.iter().any(|name| case.scenario.name.ends_with(&format!(" — {name}")))
@@ -295,7 +300,8 @@ impl Case {
             return true;
         }
 
-        // If the manifests cannot be read, the cases of the events that always apply report why.
+        // If the manifests cannot be read, this case is dropped. The error is not lost: the cases
+        // that were kept just above report it.
         let Ok((set, _)) = self.subject.needed().await else { return false };
         let roles = Roles::of(&set);
         let redis_index = self.redis.unwrap_or(0);
@@ -309,7 +315,9 @@ impl Case {
             EventNeeds::OldManifests => match self.subject.old_manifests().await {
                 // A Redis that the new manifests add has nothing to be upgraded from.
                 Some(Ok(old_set)) => old_set.counterpart(&set, redis_index).is_some(),
+                // The old manifests cannot be read. Keep the case, so that it reports the error.
                 Some(Err(_)) => true,
+                // The user named no old manifests.
                 None => false,
             },
             _ => true,
@@ -321,7 +329,8 @@ impl Case {
         self.scenario.steps.any_has(Property::DeploysOneRedis)
     }
 
-    /// Whether the first thing that the scenario does is to start Redis.
+    /// Whether the first thing that the scenario does is to start Redis. A step that only turns
+    /// later failures into warnings (`BeginsRecommendations`) does nothing itself, and is skipped.
     pub(crate) fn begins_with_start(&self) -> bool {
         let first_step = self
             .scenario
@@ -343,6 +352,7 @@ impl Case {
             return false;
         }
 
+        // The workers are the applications that the user allows to run.
         let workers = self.subject.workers().await;
         let roles = Roles::of(&workers.set);
         let Some(redis) = roles.redis.get(self.redis.unwrap_or(0)) else { return true };
@@ -401,7 +411,7 @@ impl Case {
     }
 
     /// Returns the name of the event, or else the guarantee's id. The cases of one system with the
-    /// same id make up one test, and stay in one shard.
+    /// same id make up one test. If a run is split over several machines, they stay together.
     pub(crate) fn test_id(&self) -> &str {
         self.tagged_event().map_or(self.guarantee.as_str(), |event| event.name())
     }

@@ -62,23 +62,25 @@ pub(crate) async fn resolve(
         return Ok(Arc::clone(subject));
     }
 
+    // Teach the redactor the secrets first, so that no message below shows them.
     original.register_secrets(redactor);
     let resources: Vec<&Object> =
         untested.iter().filter_map(|entry| entry.resource(&original)).collect();
 
     let discovery = OperatorDiscovery { subject, provider, redactor };
-    let mut operator_keys = BTreeSet::new();
+    let mut operators_own_objects = BTreeSet::new();
     for resource in &resources {
         let operator = discovery.find_operator(resource, &original, search_folders).await?;
-        operator_keys.extend(discovery.install_operator(resource, &operator).await?);
+        operators_own_objects.extend(discovery.install_operator(resource, &operator).await?);
     }
 
-    let mut set = without_objects(&original, &operator_keys);
+    // The operators are now installed for the whole run, so scenarios must not apply them again.
+    let mut set = without_objects(&original, &operators_own_objects);
     for outcome in discovery.add_created_objects(&mut set, &resources).await? {
         update_untested(&mut untested, &outcome, &original);
     }
 
-    let old_set = discovery.resolve_old_manifests(&resources, &operator_keys).await?;
+    let old_set = discovery.resolve_old_manifests(&resources, &operators_own_objects).await?;
     Ok(subject.with_manifests(set, old_set, untested))
 }
 
@@ -140,6 +142,7 @@ impl OperatorDiscovery<'_> {
             }
             objects
                 .extend(load_for_api_group(folder, resource.group(), &self.subject.options).await?);
+            // The folder may hold much more. Keep only what installs this operator.
             objects = installation(resource, &objects);
         }
         Ok(objects)
@@ -211,6 +214,7 @@ impl OperatorDiscovery<'_> {
         let needs_cluster_alone = false;
         let target = self.provider.start("operator", needs_cluster_alone).await?;
         let outcomes = self.run_resources(target.as_ref(), set, resources).await;
+        // Remove the environment even after an error. If both fail, the first error is reported.
         let teardown = target.down().await;
 
         let outcomes = outcomes?;
@@ -250,6 +254,8 @@ impl OperatorDiscovery<'_> {
         resource: &Object,
     ) -> Result<Option<String>, TargetError> {
         let mut resource = resource.clone();
+        // The resource may name a class that exists only in production, such as `gp3`. Its claims
+        // would never be bound here, so the default class is used instead.
         let classes = target.list("StorageClass", None).await?;
         for name in drop_unknown_classes(&mut resource.json, &classes) {
             self.subject.remark(format!(
@@ -257,6 +263,7 @@ impl OperatorDiscovery<'_> {
                 resource.key()
             ));
         }
+        // The scenarios apply the resource from the set, so it needs the same change there.
         for object in &mut set.objects {
             if object.key() == resource.key() {
                 object.clone_from(&resource);
@@ -279,6 +286,7 @@ impl OperatorDiscovery<'_> {
             Err(error) => return Err(error),
         }
 
+        // The resource is missing after a successful `apply` if the cluster does not know its kind.
         if target.get(&resource.key()).await?.is_some() {
             return Ok(None);
         }
@@ -315,6 +323,7 @@ impl OperatorDiscovery<'_> {
             resource.place,
             workloads.join(" and ")
         ));
+        // An object that the manifests have already keeps the user's version.
         created.objects.retain(|object| set.get(&object.key()).is_none());
         set.objects.extend(created.objects);
         Ok(None)
@@ -384,8 +393,9 @@ async fn await_objects(
         let live = list_exported_kinds(target, resource.namespace()).await?;
         let created = ManifestSet { objects: export(resource, &live), remarks: Vec::new() };
         if created.objects.len() != last_progress.object_count {
-            // Applying the objects brings their images to the nodes. If an image is missing, each
-            // scenario that injects a fault reports that later.
+            // The objects exist already. They are applied again only because `apply` also brings
+            // their images to the nodes. If an image is not available, the pods will never be
+            // ready, so the wait ends. Each scenario that injects a fault reports the image later.
             match target.apply(&created.objects).await {
                 Ok(_) => {}
                 Err(TargetError::Unsupported(_)) => return Ok(Poll::Ready(created)),
@@ -429,6 +439,7 @@ async fn list_exported_kinds(
 fn are_workloads_ready(live: &[Value]) -> bool {
     live.iter()
         .filter(|object| matches!(json::text(object, "/kind"), "StatefulSet" | "Deployment"))
+        // A workload without replicas has no `readyReplicas` to compare.
         .filter(|workload| workload["spec"]["replicas"] != 0)
         .all(|workload| workload["status"]["readyReplicas"] == workload["spec"]["replicas"])
 }

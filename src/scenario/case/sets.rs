@@ -5,7 +5,8 @@
 //! workloads. Members that are configured alike need only one run of an event. The member that is
 //! tested is the *representative* of the others, and its result counts for them.
 //!
-//! A Redis is identified by its position in [`Roles::redis`].
+//! A Redis is identified by its *position* in [`Roles::redis`]. An `index` is something else: it
+//! looks up the objects of the manifests.
 
 use crate::{
     manifest::{
@@ -26,13 +27,13 @@ pub(crate) struct SetRepresentatives {
     pub(super) remarks: Vec<String>,
 }
 
-/// A Redis with the indices of its representatives. A Redis that is tested represents itself.
+/// A Redis with the positions of its representatives. A Redis that is tested represents itself.
 #[derive(Debug)]
 struct SetMember {
     id: ContainerId,
-    /// The representative for events that hit one workload.
+    /// The representative for events that hit one workload, such as the deletion of its pod.
     for_workload_events: usize,
-    /// The representative for events that hit the master or all pods.
+    /// The representative for events that hit the master or all pods, such as a failover.
     for_set_events: usize,
 }
 
@@ -53,6 +54,7 @@ impl SetRepresentatives {
         let roles = Roles::from_index(index);
         let usages: Vec<RedisUsage> = roles.redis.iter().map(usage).collect();
 
+        // At first each Redis represents itself. One that belongs to no set stays so.
         let mut representatives = Self::default();
         for (position, redis) in roles.redis.iter().enumerate() {
             representatives.members.push(SetMember {
@@ -87,7 +89,8 @@ impl SetRepresentatives {
             let redis = &roles.redis[position];
             let is_cluster = redis.is_cluster();
 
-            // The members that are tested already and could represent this one.
+            // Find the members that are tested already and could represent this one. There are none
+            // if it shares its volume claim with another Redis: it is then always tested itself.
             let mut alike = Vec::new();
             if !shares_claim(redis, roles) {
                 alike.clone_from(&tested);
@@ -153,7 +156,8 @@ impl SetRepresentatives {
         represented
     }
 
-    /// Returns the workloads that this workload represents in any event.
+    /// Returns the workloads that this workload represents in any event, including itself if it is
+    /// tested.
     pub(crate) fn represented_workloads(&self, workload: &str) -> Vec<String> {
         let mut represented = Vec::new();
         for member in &self.members {
@@ -209,15 +213,19 @@ fn covers_connection(tried: &AppConnection, wanted: &AppConnection, is_cluster: 
         return true;
     }
 
+    // The files show a problem with `wanted`, or a network plugin's policy may block it.
     let needs_own_test = wanted.fault.is_some() || wanted.plugin_policy.is_some();
     if tried.workload != wanted.workload || needs_own_test {
         return false;
     }
 
     // `dial` holds the parameters with which a test client makes the connection. It is `None` if no
-    // test can try the connection.
+    // test can try the connection. Nothing is lost by leaving out such a `wanted`, and such a
+    // `tried` proves nothing.
     let Some(wanted_dial) = &wanted.dial else { return true };
     let Some(tried_dial) = &tried.dial else { return false };
+    // Outside a Cluster only one member is the master. A client that writes to another member
+    // writes to a replica, which would refuse, so that connection needs its own test.
     let writes_to_replica = wanted_dial.writes && !is_cluster;
     let has_same_settings = tried_dial.login == wanted_dial.login
         && tried_dial.tls == wanted_dial.tls

@@ -33,8 +33,9 @@ pub const SHARED: &str = "shared";
 /// The tag of scenarios that mostly wait for delays that the manifests or their defaults impose.
 /// They put no load on the machine, so they run beside the others.
 pub(crate) const WAITS_TAG: &str = "waits";
-/// When load is counted, this many pods of a scenario that injects an event, such as a failover,
-/// count as one pod. They run without applications and exporters, and mostly wait for their probes.
+/// The pods of a scenario that injects an event, such as a failover, are divided by this number
+/// when the load on the machine is counted: six such pods count as two. They run without
+/// applications and exporters, and mostly wait for their probes.
 pub(crate) const EVENT_PODS_PER_JOB: usize = 3;
 
 impl Case {
@@ -59,7 +60,8 @@ impl Case {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SharingKey {
     system: String,
-    /// The guarantee and the name of the mutant, if the case runs with such a deliberate change.
+    /// The guarantee and the name of the mutant, if the case has one. A mutant is a deliberate
+    /// change to the system, so its deployment differs from that of the other cases.
     mutant: Option<(&'static str, &'static str)>,
     repetition: usize,
 }
@@ -78,7 +80,8 @@ impl SharingKey {
     }
 }
 
-/// The objects that were applied and the result, set by the first case that applies them.
+/// The objects that were applied in a shared environment, and the result of applying them. The
+/// first case that applies them fills the cell.
 type AppliedOnce = OnceCell<(Vec<Object>, Applied)>;
 
 /// An environment that several cases share.
@@ -166,8 +169,9 @@ impl Environments {
         self.lock_shared().get(&key).map(|shared| Arc::clone(&shared.applied))
     }
 
-    /// Returns the record of the actions that were needed to start the deployment of a case. Cases
-    /// that share an environment get the same record.
+    /// Returns the record of the actions that the run had to take before the deployment of a case
+    /// started. Cases that share an environment get the same record, and any other case gets a new,
+    /// empty one.
     pub(crate) fn interventions(&self, case: &Case) -> SharedInterventions {
         let Some(key) = SharingKey::for_case(case) else { return Arc::default() };
         self.lock_shared()
@@ -177,6 +181,7 @@ impl Environments {
     }
 
     /// Releases the environment of a case. It is removed unless other cases still share it.
+    /// `target` is what [`Self::take`] returned, or `None` if the case took no environment.
     ///
     /// # Errors
     /// Fails if a part of the environment is left behind.
@@ -221,8 +226,8 @@ impl Environments {
 /// 1. Cases that only read the files, so that they report first.
 /// 2. Cases that need the cluster for themselves, while there is no other case to wait for.
 /// 3. Long cases.
-/// 4. Cases that share an environment. They follow each other, so that no case that waits for the
-///    environment to end can keep them from finishing.
+/// 4. Cases that share an environment, in one unbroken sequence. A disruptive case between them
+///    would wait for their environment to end, and the remaining ones would wait behind it.
 /// 5. The rest. Those that deploy more and take longer come first: a late start means a late end.
 pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
     let can_remove_nodes = false;
@@ -300,7 +305,7 @@ impl CaseOrderKey {
         let group = match case.manner() {
             Manner::Looks => CaseGroup::Shared,
             Manner::Disturbs => CaseGroup::Disruptive,
-            // A rollout waits for the probes of one pod after the other.
+            // A rollout takes long, because it waits for the probes of one pod after the other.
             Manner::Changes if case.is_tagged("long") || case.rollout_count() > 0 => {
                 CaseGroup::Long
             }
@@ -310,8 +315,9 @@ impl CaseOrderKey {
         let phase = if group == CaseGroup::Other && case.reads_only_files() {
             CasePhase::ReadsOnlyFiles
         } else if group == CaseGroup::Shared {
-            // If a shared environment started in an earlier phase, it would block the disruptive
-            // cases of the main phase.
+            // The cases of one shared environment all stay in the main phase. If one of them began
+            // earlier, its environment would still exist when the disruptive cases of the main
+            // phase wait for an empty cluster.
             CasePhase::Main
         } else if can_remove_nodes && !case.is_small().await {
             CasePhase::NeedsAllNodes
@@ -319,8 +325,8 @@ impl CaseOrderKey {
             CasePhase::Main
         };
 
-        // The generic scenarios, which inject one event each, keep the order in which their events
-        // are listed.
+        // The generic scenarios inject one event each, and must keep the order in which the events
+        // are listed. With equal times, `index` decides among them.
         let time = if case.is_generic() { Duration::ZERO } else { expected_time(case).await };
 
         Self {

@@ -106,11 +106,13 @@ impl RepairHistory {
 /// The starts of one system, and the repairs that they led to.
 #[derive(Debug, Default)]
 pub(crate) struct StartHistory {
+    /// The outcomes so far. They are in a channel, so that a scenario can wait for the next one.
     attempts: watch::Sender<BTreeMap<StartKey, StartAttempts>>,
     repairs: Mutex<RepairHistory>,
     repair_proposed: Notify,
-    /// Errors that the report could miss, because the scenarios failed for another reason. Each is
-    /// paired with the cause with which a scenario would report it.
+    /// Errors in the manifests that were noticed in passing, such as a container that crash-loops.
+    /// The report could miss them if the scenarios fail for another reason. Each is paired with the
+    /// [`Cause`] that a scenario would give if it failed for this error.
     errors: Mutex<Vec<(Finding, Option<Cause>)>>,
 }
 
@@ -139,6 +141,7 @@ impl StartHistory {
             if let Some(failure) = failure {
                 return failure;
             }
+            // A closed channel brings no further outcome, so the failure never becomes certain.
             if attempts.changed().await.is_err() {
                 return std::future::pending().await;
             }
@@ -171,6 +174,7 @@ impl StartHistory {
             return;
         }
 
+        // Try the new repair on top of the earlier ones, as the next round will apply them.
         let before = with_repairs(Arc::clone(manifests), &repairs.proposed);
         if let Some(after) = rules::apply_repair_to_copy(&before, &finding) {
             let shifts = LineShift::between(&before, &after);
@@ -187,6 +191,7 @@ impl StartHistory {
 
     /// Waits until [`Self::has_new_repairs`] is true, which may be never.
     pub(crate) async fn wait_for_new_repair(&self) {
+        // Listen before checking, or a repair that is proposed in between would be missed.
         let proposed = self.repair_proposed.notified();
         if !self.has_new_repairs() {
             proposed.await;
@@ -227,7 +232,9 @@ impl StartHistory {
         faults
     }
 
-    /// Maps a location in the copy of this round back to the user's files.
+    /// Maps a location in the copy of this round back to the user's files. For example, if a repair
+    /// has inserted a line, the later lines of that file move up by one again. The last repair is
+    /// undone first.
     pub(crate) fn original_place(&self, mut place: Place) -> Place {
         let repairs = lock(&self.repairs);
         for repair in repairs.adopted().iter().rev() {
@@ -247,7 +254,8 @@ impl StartHistory {
 /// Whether the same rule found both in the same object, and they have the same location or the same
 /// advice.
 fn is_same_fault(earlier: &Finding, new: &Finding) -> bool {
-    // A repair that has not helped may have moved the finding to another line.
+    // A repair may fail to help, and only move the finding to another line. The equal advice then
+    // shows that it is the same fault, which must not be repaired twice.
     let advice = |finding: &Finding| finding.fix.as_ref().map(|fix| fix.text.clone());
     earlier.has_cause_of(new) && (earlier.place == new.place || advice(earlier) == advice(new))
 }

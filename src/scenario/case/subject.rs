@@ -34,7 +34,8 @@ use tokio::sync::{Mutex, OnceCell};
 /// Rendered manifests, or the error that rendering them gave.
 pub type Rendered = Result<Arc<ManifestSet>, Arc<ManifestError>>;
 
-/// The objects that Redis needs, and a sentence on the unrelated objects if there are any.
+/// The objects that Redis needs, and a sentence for the report on the objects that were left out as
+/// unrelated, if there are any.
 pub(super) type NeededManifests = Result<(Arc<ManifestSet>, Option<String>), Arc<ManifestError>>;
 
 type LoadResult = Result<(ManifestSet, Releases), ManifestError>;
@@ -58,7 +59,9 @@ pub(crate) struct ExporterCrash {
     pub(crate) places: Vec<Place>,
 }
 
-/// How the first deployment of a Redis went. The scenario that deploys it holds the lock.
+/// How the first deployment of a Redis went. If it never accepts writes, the scenarios of the other
+/// events report that failure without deploying again. It is kept behind a lock, which the scenario
+/// that makes the deployment holds.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum FirstStart {
     /// No deployment has finished yet.
@@ -115,7 +118,8 @@ pub struct Subject {
     /// Every path that was rendered so far.
     rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
     releases: OnceLock<Arc<Releases>>,
-    /// Replaces the list of untested Redis in `releases`, once operators have run.
+    /// The Redis that still cannot be run after operators have created their objects. Until then it
+    /// is `None`, and the list in `releases` applies.
     untested: Option<Vec<Untested>>,
 
     // Recorded while scenarios run.
@@ -138,10 +142,10 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Creates a subject without rendering anything. `with` holds the paths of `--with`.
+    /// Creates a subject without rendering anything. `supplied_paths` are the paths of `--with`.
     pub(crate) fn configured(
         system: System,
-        with: Vec<PathBuf>,
+        supplied_paths: Vec<PathBuf>,
         upgrade_from: Option<OldManifests>,
         config: Config,
         run_applications: Option<RunApplications>,
@@ -151,7 +155,7 @@ impl Subject {
         Arc::new(Self {
             run_applications,
             parts,
-            ..Self::unrendered(system, with, upgrade_from, config, options)
+            ..Self::unrendered(system, supplied_paths, upgrade_from, config, options)
         })
     }
 
@@ -163,6 +167,8 @@ impl Subject {
         old_set: Option<ManifestSet>,
         untested: Vec<Untested>,
     ) -> Arc<Self> {
+        // The new subject must not read the files again, so its caches are filled in advance. Both
+        // sets already include the objects of `--with`.
         let old =
             self.upgrade_from.clone().map(|old| OldManifests { has_supplied_objects: true, ..old });
         let mut rendered: BTreeMap<PathBuf, Rendered> = BTreeMap::new();
@@ -193,7 +199,7 @@ impl Subject {
     /// Creates a subject whose caches and records are all empty.
     fn unrendered(
         system: System,
-        with: Vec<PathBuf>,
+        supplied_paths: Vec<PathBuf>,
         upgrade_from: Option<OldManifests>,
         config: Config,
         options: LoadOptions,
@@ -203,7 +209,7 @@ impl Subject {
             system,
             config,
             options,
-            supplied_paths: with,
+            supplied_paths,
             parts: SubjectParts::default(),
             upgrade_from,
             applied_manifests: OnceCell::new(),
@@ -283,6 +289,8 @@ impl Subject {
             let additions = self.render_supplied_path(path, &set).await?;
             for object in &additions.objects {
                 let key = object.key();
+                // If an overlay patches the Secret `redis`, for example, that patch is what it
+                // tests. The supplied Secret must not undo it.
                 if let Some(in_variant) = set.get(&key)
                     && let Some(in_base) = base.get(&key)
                     && in_variant.json != in_base.json
@@ -318,8 +326,9 @@ impl Subject {
         let releases = self.releases();
         let has_releases =
             releases.is_some_and(|releases| !releases.is_empty() || !releases.declared.is_empty());
-        if self.supplied_paths.is_empty() || has_releases || self.options.charts.namespace.is_some()
-        {
+        // A Helm release has a namespace already, and so do the objects if the user has given one.
+        let is_namespace_known = has_releases || self.options.charts.namespace.is_some();
+        if self.supplied_paths.is_empty() || is_namespace_known {
             return;
         }
         set.infer_namespace(releases.is_some_and(|releases| releases.is_kustomized));
@@ -407,20 +416,22 @@ impl Subject {
         })
     }
 
-    /// Returns the objects that Redis needs after an upgrade to the same manifests. `None` if they
-    /// are those of [`Self::needed`].
+    /// Returns the objects that Redis needs after an upgrade to the same manifests. They can differ
+    /// from the installed ones, for example if a chart generates a new password each time. `None`
+    /// if they are those of [`Self::needed`].
     pub(crate) async fn upgraded(&self) -> Option<ManifestSet> {
         let current = self.manifests().await.ok()?;
         let upgraded = match self.upgraded_over(&current).await {
             Ok(upgraded) => upgraded?,
-            // A chart refuses the upgrade. The event `upgrade` reports why.
+            // A chart refuses the upgrade, so it gives no objects. The scenario that tests the
+            // upgrade reports the error.
             Err(_) => ManifestSet::default(),
         };
         Some(upgraded.relevant(&Roles::of(&upgraded)).set)
     }
 
     /// Returns all objects as an upgrade over `old` applies them. `None` if they are those of
-    /// [`Self::manifest_hashes`].
+    /// [`Self::manifests`].
     pub(crate) async fn upgraded_over(
         &self,
         old: &ManifestSet,
@@ -430,6 +441,7 @@ impl Subject {
         let Some(releases) = self.releases() else { return Ok(None) };
 
         let applications = self.applications().await;
+        // A release is rendered again only if it has an object of Redis or of its clients.
         let mut related_keys = applications.client_objects(&set);
         related_keys.extend(needed.objects.iter().map(Object::key));
 
@@ -568,8 +580,11 @@ impl Subject {
         Variant::Derived
     }
 
-    /// Renders an overlay. If the base manifests build only in a repaired copy, the overlay gets
-    /// the same repairs, but no others.
+    /// Renders an overlay.
+    ///
+    /// If the base manifests do not build, the run may have repaired them in a copy. An overlay on
+    /// top of them fails for the same error, so it gets the same repairs. If it needs any other
+    /// repair, its error is returned.
     async fn render_overlay(&self, path: &Path) -> Rendered {
         let rendered = self.render(path).await;
         if rendered.is_ok() || self.build_repairs().is_empty() {
@@ -582,6 +597,8 @@ impl Subject {
         {
             self.cache_loaded(path, loaded).await;
         }
+
+        // This reads the cache, which holds either the repaired overlay or the error from above.
         self.render(path).await
     }
 
@@ -609,8 +626,10 @@ impl Subject {
         self.releases().map_or(&[], |releases| &releases.repaired)
     }
 
-    /// Loads the Compose file near the manifests, if there is one. A service that Compose would
-    /// build runs the image that has the same port in the manifests.
+    /// Loads the Compose file near the manifests, if there is one.
+    ///
+    /// A Compose service with `build` has no image to run. It gets the image of the container that
+    /// has the same port in the Kubernetes manifests.
     async fn compose_project(&self) -> Option<Variant> {
         let root = self.options.root();
         let folder = folders_near(&self.system.tree, root).into_iter().find(|folder| {
@@ -674,13 +693,12 @@ impl Subject {
     /// own.
     fn keep_releases(&self, path: &Path, loaded: LoadResult) -> Rendered {
         let has_variants = self.parts.is_variant || !self.parts.variants.is_empty();
+        let is_chart =
+            || DeploymentCandidate::from_path(path, &self.options).kind == CandidateKind::Chart;
         let (set, releases) = match loaded {
-            // Values may turn off every object of a chart.
-            Err(ManifestError::Empty { .. })
-                if has_variants
-                    && DeploymentCandidate::from_path(path, &self.options).kind
-                        == CandidateKind::Chart =>
-            {
+            // Values such as `enabled: false` may turn off every object of a chart. That is no
+            // error if there are variants, because another one may turn them on.
+            Err(ManifestError::Empty { .. }) if has_variants && is_chart() => {
                 (ManifestSet::default(), Releases::default())
             }
             loaded => loaded.map_err(Arc::new)?,

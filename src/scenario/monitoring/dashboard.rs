@@ -15,13 +15,14 @@ use std::{
 
 /// Where the specification puts the dashboard, relative to the root of the repository.
 const DASHBOARD_FILE: &str = "infrastructure/grafana/redis-cache-dashboard.json";
-/// How many folders below that root the specification puts the manifests.
+/// How many folders below that root the specification puts the manifests. Without a `.git` to mark
+/// the root, the search for the dashboard goes up this far.
 const MANIFESTS_DEPTH: usize = 3;
 
 /// Grafana's built-in variables for a time span.
 const TIME_SPAN_VARIABLES: [&str; 3] = ["__rate_interval", "__interval", "__range"];
 
-/// The placeholder for a variable that has no value yet.
+/// The text that fills in a variable which has no value yet, so that the query can be parsed.
 const UNSET: &str = "any_value";
 
 /// A Grafana dashboard.
@@ -121,7 +122,9 @@ impl Dashboard {
     }
 }
 
-/// Drops the matchers whose value Grafana fills in from a query.
+/// Drops each matcher that needs the value of an unset variable, such as `pod="$pod"`. Grafana
+/// fills that in only when the dashboard opens, so our placeholder would match no series. A
+/// negative matcher accepts every series anyway, and stays.
 fn without_unset_variables(mut selector: Selector) -> Selector {
     selector.matchers.retain(|matcher| match &matcher.condition {
         LabelCondition::Equal(value) => !value.contains(UNSET),
@@ -179,6 +182,7 @@ fn variables(dashboard: &Value) -> Vec<DashboardVariable<'_>> {
 /// Returns the value that a variable has when the dashboard opens.
 fn initial_value(variable: &Value) -> &str {
     let current = &variable["current"]["value"];
+    // A variable that allows several values has a list. `$__all` is Grafana's choice "All".
     match current.as_str().or(current[0].as_str()) {
         None | Some("") => UNSET,
         Some("$__all") => ".*",

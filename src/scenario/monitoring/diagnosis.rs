@@ -23,21 +23,21 @@ pub(crate) struct AlertMistake {
 
 impl AlertMistake {
     /// Describes an alert that fires when it should not.
-    pub(crate) fn for_false_alarm(alert: &Rule, change: Option<String>) -> Self {
+    pub(crate) fn for_false_alarm(alert: &Rule, fix: Option<String>) -> Self {
         Self {
             title: format!("the alert {} fires when it should not", alert.name),
             text: format!("an alert fires: {}", alert.name),
-            fix: change,
+            fix,
             place: Some(alert.place.clone()),
         }
     }
 
     /// Describes an alert that does not fire in time.
-    fn for_late_alert(alert: &Rule, reason: &str, change: Option<String>) -> Self {
+    fn for_late_alert(alert: &Rule, reason: &str, fix: Option<String>) -> Self {
         Self {
             title: format!("the alert {} does not fire in time", alert.name),
             text: format!("{} does not fire: {reason}", alert.name),
-            fix: change,
+            fix,
             place: Some(alert.place.clone()),
         }
     }
@@ -53,7 +53,7 @@ pub(crate) fn wrong_labels<'s>(
 ) -> Vec<AlertMistake> {
     let mut mistakes = Vec::new();
     for (label, value) in selector.missed_labels(series) {
-        let (actual, change) = match (label, value) {
+        let (what_series_has, fix) = match (label, value) {
             // The simulation uses the pod's name as `instance`, whereas a cluster uses its address.
             // So the simulated value cannot be suggested.
             ("instance", _) => (
@@ -71,8 +71,8 @@ pub(crate) fn wrong_labels<'s>(
         };
         mistakes.push(AlertMistake {
             title: format!("the matcher for `{label}` in {owner} selects no series"),
-            text: format!("`{selector}` of {owner} misses the series, which has {actual}"),
-            fix: Some(change),
+            text: format!("`{selector}` of {owner} misses the series, which has {what_series_has}"),
+            fix: Some(fix),
             place: Some(place.clone()),
         });
     }
@@ -113,8 +113,12 @@ pub(crate) fn with_worst_case_delays(rules: &[Rule]) -> Vec<Rule> {
 }
 
 /// Returns the longest time in seconds from a change until the alert fires. Returns `None` for a
-/// recording rule, and if no long `interval` adds to the alert's `for`.
+/// recording rule, and if no rule of the chain has an `interval` above the default of one minute.
+///
+/// For example, take `for: 3m` in a group with `interval: 2m`. The change may be noticed 2 minutes
+/// late, and the `for` ends at the evaluation 4 minutes after that. The result is 6 minutes.
 fn worst_case_delay(alert: &Rule, rules: &[Rule]) -> Option<u64> {
+    // Each distinct long interval in the chain can delay the change once.
     let intervals: BTreeSet<u64> = with_recordings(alert, rules)
         .iter()
         .filter_map(|rule| rule.long_interval)
@@ -124,7 +128,9 @@ fn worst_case_delay(alert: &Rule, rules: &[Rule]) -> Option<u64> {
         return None;
     }
 
-    // A pending alert begins to fire only when its group is evaluated.
+    // `pending` is the alert's `for`. The alert fires only when its group is evaluated, so that
+    // time is rounded up to whole intervals. Without a long interval, the step of 1 leaves it as it
+    // is.
     let pending = alert.pending().map_or(0, |(_, time)| time.as_secs());
     let alert_interval = alert.long_interval.map_or(1, |interval| interval.as_secs());
     let rounded_pending = pending.checked_next_multiple_of(alert_interval)?;
@@ -180,7 +186,9 @@ fn wrong_labels_in_chain(chain: &[&Rule], simulation: &AlertSimulation) -> Vec<A
     let mut mistakes = Vec::new();
     for rule in chain {
         for selector in &rule.selectors {
-            // If the rules miss every series that changes, matching an unchanged one does not help.
+            // Say `up` falls to 0 for the job `redis`, and the alert reads `up{job="web"}`. That
+            // selector matches a series, but not one that changes. To report its matcher as wrong,
+            // it is compared with the changing series only.
             let must_match_change =
                 !reads_changed_series && names_changed_metric(selector, simulation);
             let series: Vec<&Sample> = if must_match_change {
@@ -201,8 +209,8 @@ fn too_slow(alert: &Rule, rules: &[Rule], longest_for: Duration) -> Option<Alert
     {
         let reason = format!("it waits for {for_as_written}");
         let minutes = longest_for.as_secs() / 60;
-        let change = format!("Lower the `for` of {} to {minutes}m.", alert.name);
-        return Some(AlertMistake::for_late_alert(alert, &reason, Some(change)));
+        let fix = format!("Lower the `for` of {} to {minutes}m.", alert.name);
+        return Some(AlertMistake::for_late_alert(alert, &reason, Some(fix)));
     }
 
     let seconds = worst_case_delay(alert, rules)?;
@@ -210,8 +218,8 @@ fn too_slow(alert: &Rule, rules: &[Rule], longest_for: Duration) -> Option<Alert
         return None;
     }
     let reason = format!("with the `interval` of its rules, it can take {seconds} s");
-    let change = format!("Lower the `interval` of the groups that evaluate {}.", alert.name);
-    Some(AlertMistake::for_late_alert(alert, &reason, Some(change)))
+    let fix = format!("Lower the `interval` of the groups that evaluate {}.", alert.name);
+    Some(AlertMistake::for_late_alert(alert, &reason, Some(fix)))
 }
 
 /// Returns the fix for an alert that divides counters without `rate`. Any other wrong `expr` has
@@ -244,6 +252,7 @@ fn missing_alert(
     situation: &str,
 ) -> Option<AlertMistake> {
     let first_changed = simulation.series_with_new_value().next()?;
+    // Prefer a series that falls to zero, because the query for it is simple to suggest.
     let signal = simulation
         .series_with_new_value()
         .find(|series| simulation.falls_to_zero(series))
@@ -260,13 +269,15 @@ fn missing_alert(
         metric.to_owned()
     };
 
+    // The exporter is unreachable, and an alert such as `redis_up == 0` exists. It was probably
+    // meant for this case too, so advise to extend it instead of adding another.
     if metric == "up"
         && let Some(alert) =
             rules.iter().find(|rule| rule.is_alert && reads_metric(rule, "redis_up"))
     {
         let reason = "without a scrape `redis_up` has no value, and only `up` shows that";
-        let change = format!("Add `or {query}` to the `expr` of {}.", alert.name);
-        return Some(AlertMistake::for_late_alert(alert, reason, Some(change)));
+        let fix = format!("Add `or {query}` to the `expr` of {}.", alert.name);
+        return Some(AlertMistake::for_late_alert(alert, reason, Some(fix)));
     }
 
     Some(AlertMistake {

@@ -49,6 +49,8 @@ pub fn monitored<'role>(
 
     for EndpointSetting { field, default, exporter_option } in ENDPOINT_SETTINGS {
         let Some(value) = endpoint[field].as_str() else { continue };
+        // Besides `/metrics`, the exporter always serves `/scrape`, for a Redis that the request
+        // names. Any other value needs the exporter's option, whose value is not compared.
         let is_served_by_default = value == default || value == "/scrape";
         if is_served_by_default || has_option(set, exporter, exporter_option) {
             continue;
@@ -71,6 +73,7 @@ pub fn monitored<'role>(
 fn has_option(set: &ManifestSet, exporter: &Exporter, option: &str) -> bool {
     let Some(workload) = set.get(&exporter.id.workload) else { return false };
     let Some(container) = workload.at(&exporter.id.pointer) else { return false };
+    // This finds `--web.telemetry-path` as well as `REDIS_EXPORTER_WEB_TELEMETRY_PATH`.
     container.to_string().to_lowercase().replace('_', "-").contains(option)
 }
 
@@ -120,6 +123,8 @@ fn find_route<'set, 'role>(
     set: &'set ManifestSet,
     exporter: &'role Exporter,
 ) -> Result<ScrapeRoute<'set, 'role>, (Place, String)> {
+    // A monitor may select the right Service and name the wrong port. That is the error to report,
+    // unless a later monitor fits.
     let mut wrong_port = None;
     for monitor in set.of_kind("ServiceMonitor") {
         for port in &exporter.services {
@@ -216,6 +221,7 @@ fn port_name<'set>(set: &'set ManifestSet, port: &ServicePort) -> &'set str {
 /// Returns the target labels that Prometheus adds to every series of this pod's exporter.
 #[must_use]
 pub fn target(set: &ManifestSet, exporter: &Exporter, pod: &str) -> Labels {
+    // Without a working ServiceMonitor, assume that the exporter's first Service is scraped.
     let port = monitored(set, exporter).ok().or(exporter.services.first());
     let service = port.map_or("", |port| port.key.name.as_str());
     let endpoint = port.map_or("", |port| port_name(set, port));
@@ -230,6 +236,7 @@ pub fn target(set: &ManifestSet, exporter: &Exporter, pod: &str) -> Labels {
         // The address is known only on a cluster. Queries just need a distinct value for each pod.
         ("instance", pod),
     ];
+    // The configured labels come last, so that they replace default labels of the same name.
     default_labels
         .into_iter()
         .chain(configured_labels(set, exporter))
@@ -260,6 +267,7 @@ fn configured_labels<'set>(
     }
 
     for relabeling in list(endpoint, "/relabelings") {
+        // Without `sourceLabels`, the replacement is a constant, such as `cluster: production`.
         if relabeling["sourceLabels"].is_null()
             && let Some(name) = relabeling["targetLabel"].as_str()
             && let Some(value) = relabeling["replacement"].as_str()

@@ -165,6 +165,7 @@ impl<'q> QueryParser<'q> {
             if !self.eat_any(&BINARY_OPERATORS) {
                 return Ok(());
             }
+            // Skip the optional modifiers of the operator, as in `> bool` or `/ on (pod)`.
             self.eat("bool");
             while self.eat_any(&VECTOR_MATCHING_KEYWORDS) {
                 // `group_left` may have no labels.
@@ -195,6 +196,7 @@ impl<'q> QueryParser<'q> {
             if self.eat("[") {
                 self.skip_past("]")?;
             } else if self.eat("offset") || self.eat("@") {
+                // An offset may be negative.
                 self.eat("-");
                 match self.peek() {
                     Some(letter) if letter.is_ascii_digit() => self.number(),

@@ -101,11 +101,12 @@ impl Promtool {
             return Ok(Ok(()));
         };
 
-        // The test also fails if the rules do not load.
+        // The test has failed. That also happens if the rules do not load, so check that first.
         if let Err(message) = self.check_rules(&rules_file).await? {
             return Ok(Err(AlertMismatch::Refused(message)));
         }
 
+        // A failed test prints `exp: …` and then `got: …`.
         let actual = match output.rsplit_once("got: ") {
             Some((_, actual)) => actual.trim(),
             None => output.as_str(),
@@ -150,12 +151,15 @@ impl Promtool {
 /// fired.
 fn unit_test(simulation: &AlertSimulation, expected: AlertExpectation) -> Value {
     let (AlertExpectation::Silence(end) | AlertExpectation::Alarm(end)) = expected;
-    // Alerts are watched for this long before `end`.
-    let seconds = end.saturating_sub(simulation.watched_from).as_secs().max(1);
+    // Prometheus records each firing alert in the series `ALERTS`. The query lists the alerts that
+    // have fired at any time between `watched_from` and `end`. Its range must not be empty.
+    let range_secs = end.saturating_sub(simulation.watched_from).as_secs().max(1);
     let fired_query = format!(
-        "count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{seconds}s]))"
+        "count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{range_secs}s]))"
     );
-    // Silence means that the query has no result. An alarm means that its count is above zero.
+    // promtool compares a result exactly, and it does not matter which alert fires. So for an
+    // alarm, `> bool 0` reduces any alerts to the single value 1. For silence, the result must be
+    // empty.
     let (query, samples) = match expected {
         AlertExpectation::Silence(_) => (fired_query, json!([])),
         AlertExpectation::Alarm(_) => {

@@ -53,6 +53,7 @@ impl Rule {
     fn parse(json: &Value, group: &Value, place: Place) -> Result<Self, (Place, String)> {
         let query = match &json["expr"] {
             Value::String(query) => query.clone(),
+            // YAML reads a query such as `expr: 1` as a number.
             other => other.to_string(),
         };
         let selectors = Selector::of(&query).map_err(|message| (place.clone(), message))?;
@@ -76,11 +77,13 @@ impl Rule {
         let Some((left, right)) = self.query().split_once('<') else { return false };
         let reads_hit_rate =
             built_ins.client_metrics().any(|client| left.contains(client.hit_rate));
+        // `hit_rate * 100 < 70` and `hit_rate < 70 / 100` both take the metric for a fraction.
         let converts_unit = left.contains("100") || right.contains('/');
         if !reads_hit_rate || converts_unit {
             return false;
         }
 
+        // The threshold is the first word after `<` or `<=`. A fraction is never above 1.
         let threshold = right
             .split(['=', ' ', ')', '\n'])
             .find(|word| !word.is_empty())
@@ -105,7 +108,8 @@ impl Rule {
         rule
     }
 
-    /// Whether the query can be true because a series is missing.
+    /// Whether the query can be true because a series is missing, as in `absent(redis_up)`,
+    /// `a unless b` or `a or vector(0)`.
     pub(super) fn reacts_to_absence(&self) -> bool {
         let query = self.query().to_lowercase();
         ["absent", "unless", "vector"].iter().any(|word| query.contains(word))

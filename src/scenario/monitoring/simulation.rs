@@ -148,7 +148,7 @@ pub struct AlertSimulation {
     series: Vec<SimulatedSeries>,
     /// How long the series continue after the change.
     time_after_change: Duration,
-    /// An alert that fires only before this time does not count.
+    /// The time from which alerts count. An alert that has stopped firing by then is ignored.
     pub(super) watched_from: Duration,
 }
 
@@ -163,13 +163,16 @@ impl AlertSimulation {
     /// How long the series continue after the change, by default.
     pub const REST: Duration = Duration::from_secs(3600);
 
-    /// Creates an empty simulation, to which steps add their own series.
+    /// Creates a simulation without series, to which the steps of a feature file add their own.
+    /// Alerts count only from the change on.
     pub(crate) fn empty() -> Self {
         Self { series: Vec::new(), time_after_change: Self::REST, watched_from: Self::CHANGE }
     }
 
-    /// Gives a series this value from the change on. If `from_start` is set, it also has the value
-    /// before the change.
+    /// Gives a series this value from the change on, and adds the series if it is new.
+    ///
+    /// If `from_start` is set, the series also has the value before the change. Otherwise it keeps
+    /// the value that it had then, and a new series only appears at the change.
     pub(crate) fn set_series(&mut self, sample: Sample, value: SeriesValue, from_start: bool) {
         let earlier_value = match self.series.iter().position(|series| series.sample == sample) {
             Some(index) => self.series.remove(index).before,
@@ -184,7 +187,8 @@ impl AlertSimulation {
         Self { time_after_change: self.time_after_change.max(time), ..self }
     }
 
-    /// Simulates a measure that has this value from the beginning.
+    /// Simulates a measure that has this value from the beginning. `pods` has the labels of each
+    /// Redis pod, the master first.
     pub(crate) fn constant(
         built_ins: BuiltIns,
         pods: &[Labels],
@@ -230,12 +234,14 @@ impl AlertSimulation {
             Self::between(built_ins, pods, HEALTHY, idle),
         ];
 
-        // With one replica, its loss is the loss of all replicas.
+        // A failure hits only the last pod, so simulate smaller deployments too. An alert such as
+        // `redis_connected_slaves == 0` fires only if the failing replica is the only one, and an
+        // alert about the master fires only if the master is the last pod.
         let with_one_replica = &pods[..pods.len().min(2)];
         let only_master = &pods[..pods.len().min(1)];
-        for group in [pods, with_one_replica, only_master] {
+        for deployment in [pods, with_one_replica, only_master] {
             for (_, failure) in SimulatedFailure::ALL {
-                cases.push(Self::failing(built_ins, group, failure));
+                cases.push(Self::failing(built_ins, deployment, failure));
             }
         }
         cases
@@ -270,7 +276,8 @@ impl AlertSimulation {
             .map(|series| &series.sample)
     }
 
-    /// Returns the series that change or appear. One that disappears makes no comparison true.
+    /// Returns the series that change or appear. It leaves out those that disappear, because a
+    /// comparison such as `redis_up == 0` has no result for a missing series.
     pub(crate) fn series_with_new_value(&self) -> impl Iterator<Item = &Sample> {
         self.series
             .iter()
@@ -323,35 +330,40 @@ impl SeriesValue {
 
 impl SimulatedSeries {
     /// Writes one value per scrape in promtool's notation. `a+bxn` is `a` followed by `n` values
-    /// that each add `b`; `_xn` is `n` missing values; `stale` ends the series.
+    /// that each add `b`, so `5+2x3` is 5, 7, 9, 11. `_xn` is `n` missing values, and `stale` ends
+    /// the series.
     fn promtool_values(&self, time_after_change: Duration) -> String {
-        let scrapes_before = AlertSimulation::CHANGE.as_secs() / AlertSimulation::STEP.as_secs();
-        let steps_before = scrapes_before - 1;
-        let steps_after = time_after_change.as_secs() / AlertSimulation::STEP.as_secs();
-        let step_seconds = AlertSimulation::STEP.as_secs_f64();
+        let scrape_interval = AlertSimulation::STEP;
+        let scrapes_before = AlertSimulation::CHANGE.as_secs() / scrape_interval.as_secs();
+        // The `n` of `a+bxn` counts the intervals between scrapes, and not the scrapes.
+        let intervals_before = scrapes_before - 1;
+        let intervals_after = time_after_change.as_secs() / scrape_interval.as_secs();
 
-        let (start, slope) = match self.before {
+        let (first_value, increment_before) = match self.before {
+            // A counter that only appears at the change counts from 0.
             None => (0.0, 0.0),
             Some(Is(value)) => (value, 0.0),
-            Some(Grows(rate)) => (0.0, rate * step_seconds),
+            Some(Grows(rate)) => (0.0, rate * scrape_interval.as_secs_f64()),
         };
-        let before = if self.before.is_some() {
-            format!("{start}+{slope}x{steps_before}")
+        let text_before = if self.before.is_some() {
+            format!("{first_value}+{increment_before}x{intervals_before}")
         } else {
             format!("_x{scrapes_before}")
         };
 
-        // There are only tens of steps, so the conversion to a float is exact.
-        let last_value = start + slope * f64::from(u32::try_from(steps_before).unwrap_or(u32::MAX));
-        let after = match self.after {
+        // There are only tens of intervals, so the conversion to a float is exact.
+        let interval_count = f64::from(u32::try_from(intervals_before).unwrap_or(u32::MAX));
+        let last_value_before = first_value + increment_before * interval_count;
+        let text_after = match self.after {
             None => "stale".to_owned(),
-            Some(Is(value)) => format!("{value}+0x{steps_after}"),
+            Some(Is(value)) => format!("{value}+0x{intervals_after}"),
+            // A counter goes on from its last value.
             Some(Grows(rate)) => {
-                let increment = rate * step_seconds;
-                format!("{}+{increment}x{steps_after}", last_value + increment)
+                let increment = rate * scrape_interval.as_secs_f64();
+                format!("{}+{increment}x{intervals_after}", last_value_before + increment)
             }
         };
-        format!("{before} {after}")
+        format!("{text_before} {text_after}")
     }
 }
 
@@ -430,7 +442,7 @@ impl SimulatedState {
         if index == 0 {
             self.add_master_metrics(scrape, pod_count - 1);
         } else {
-            let is_link_up = failure.is_none();
+            let is_link_up = failure != Some(SimulatedFailure::Unlinked);
             self.add_replica_metrics(scrape, is_link_up);
         }
     }
@@ -464,19 +476,21 @@ impl SimulatedState {
         scrape.add("redis_keyspace_misses_total", &[], Grows(COMMANDS_PER_SECOND - hits));
     }
 
-    fn add_master_metrics(&self, scrape: &mut SimulatedScrape<'_>, replicas: usize) {
+    fn add_master_metrics(&self, scrape: &mut SimulatedScrape<'_>, replica_count: usize) {
         scrape.add("redis_instance_info", &[("role", "master")], Is(1.0));
         scrape.add("redis_master_repl_offset", &[], Is(MASTER_OFFSET));
 
-        // A Redis that does not answer Prometheus may still follow its master.
+        // Only a broken link takes a replica out of the master's count. With the other failures,
+        // Prometheus no longer sees the replica, but the replica may still follow its master.
         let has_lost_replica = self.failure == Some(SimulatedFailure::Unlinked);
-        let connected = if has_lost_replica { replicas.saturating_sub(1) } else { replicas };
-        let connected_gauge = f64::from(u32::try_from(connected).unwrap_or(u32::MAX));
+        let connected_count =
+            if has_lost_replica { replica_count.saturating_sub(1) } else { replica_count };
+        let connected_gauge = f64::from(u32::try_from(connected_count).unwrap_or(u32::MAX));
         scrape.add("redis_connected_slaves", &[], Is(connected_gauge));
 
         let replica_offset = MASTER_OFFSET - self.lag_bytes;
         let lag_seconds = self.lag_bytes / LAG_BYTES_PER_SECOND;
-        for replica in 0..connected {
+        for replica in 0..connected_count {
             let address = format!("10.0.0.{}", replica + 2);
             let labels =
                 [("slave_ip", address.as_str()), ("slave_port", "6379"), ("slave_state", "online")];

@@ -24,14 +24,16 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// The name that the child gets as `argv[0]`. A user's test program that is started under this name
-/// acts as the command-line program.
+/// The name that the child gets as `argv[0]`. The executable may be a user's test program that
+/// links this library. Under this name, it acts as the command-line program instead of running its
+/// tests.
 pub(crate) const PROGRAM_NAME: &str = "redis-conformance";
 /// The number of log lines that are shown if the child sent no error.
 const SHOWN_LOG_LINES: usize = 20;
 
 /// Describes one run of `verify` in a child process.
 pub(crate) struct VerifyCommand<'a> {
+    /// The task of the child, which is passed as one internal argument.
     pub(crate) request: RunRequest,
     /// Ordinary command-line arguments, which a user could pass too.
     pub(crate) arguments: &'a [String],
@@ -48,8 +50,10 @@ pub(crate) struct VerifyCommand<'a> {
 pub(crate) struct VerifyOutput {
     /// `None` if the child was killed, or if its exit code is not one of ours.
     pub(crate) exit: Option<Exit>,
-    /// The results, and the reason for the exit code.
+    /// The results, and a text that explains the exit code. `None` if the child ended without
+    /// sending them.
     pub(crate) results: Option<(RunResults, String)>,
+    /// The text of the report, if the child sent one.
     pub(crate) report: Option<String>,
     /// The first error that the child sent.
     pub(crate) error: Option<String>,
@@ -64,21 +68,22 @@ impl VerifyCommand<'_> {
         self,
         mut on_test: impl FnMut(String, TestOutcome),
     ) -> anyhow::Result<VerifyOutput> {
-        let on_result = |message| {
+        let on_test_or_scenario = |message| {
             if let RunMessage::Test { name, outcome } = message {
                 on_test(name, outcome);
             }
         };
-        self.run_until(&CancellationToken::new(), on_result).await
+        let never_cancelled = CancellationToken::new();
+        self.run_until(&never_cancelled, on_test_or_scenario).await
     }
 
-    /// Runs the child, and calls `on_result` for each [`RunMessage::Test`] and
+    /// Runs the child, and calls `on_test_or_scenario` for each [`RunMessage::Test`] and
     /// [`RunMessage::Scenario`]. If `stop` is cancelled, the child is interrupted and cleans up
     /// before this returns.
     pub(crate) async fn run_until(
         self,
         stop: &CancellationToken,
-        on_result: impl FnMut(RunMessage),
+        on_test_or_scenario: impl FnMut(RunMessage),
     ) -> anyhow::Result<VerifyOutput> {
         let executable = env::current_exe().context("this program cannot be started again")?;
         let request = self.request.to_argument().context("the request cannot be written")?;
@@ -90,7 +95,7 @@ impl VerifyCommand<'_> {
         }
         command.current_dir(self.folder);
 
-        run_child(command, self.shows_log, stop, on_result).await
+        run_child(command, self.shows_log, stop, on_test_or_scenario).await
     }
 }
 
@@ -99,7 +104,7 @@ async fn run_child(
     mut command: Command,
     shows_log: bool,
     stop: &CancellationToken,
-    mut on_result: impl FnMut(RunMessage),
+    mut on_test_or_scenario: impl FnMut(RunMessage),
 ) -> anyhow::Result<VerifyOutput> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().context("this program cannot be started again")?;
@@ -108,7 +113,8 @@ async fn run_child(
 
     let mut output = VerifyOutput::default();
     let mut stderr_lines = Vec::new();
-    let read_stdout = for_each_line(stdout, |line| output.receive(line, shows_log, &mut on_result));
+    let read_stdout =
+        for_each_line(stdout, |line| output.receive(line, shows_log, &mut on_test_or_scenario));
     let read_stderr = for_each_line(stderr, |line| {
         if shows_log {
             show(&line);
@@ -116,16 +122,21 @@ async fn run_child(
         stderr_lines.push(line);
         Ok(())
     });
+    // Read both streams to their end. The second branch only passes on a cancellation.
     tokio::select! {
         read = try_join(read_stdout, read_stderr) => read?,
         never = terminate_when_cancelled(stop, &child) => match never {},
     };
 
     let status = child.wait().await.context("the exit code of verify cannot be read")?;
-    let code = status.code();
-    output.exit = Exit::ALL.iter().copied().find(|exit| Some(exit.code().into()) == code);
+    output.exit = status.code().and_then(exit_with_code);
     output.log.append(&mut stderr_lines);
     Ok(output)
+}
+
+/// Returns the meaning of an exit code, or `None` if `verify` never exits with it.
+fn exit_with_code(code: i32) -> Option<Exit> {
+    Exit::ALL.iter().copied().find(|exit| i32::from(exit.code()) == code)
 }
 
 /// Sends SIGTERM to the child once `stop` is cancelled. Never returns, so that the caller keeps
@@ -167,23 +178,26 @@ impl VerifyOutput {
         &mut self,
         line: String,
         shows_log: bool,
-        on_result: &mut impl FnMut(RunMessage),
+        on_test_or_scenario: &mut impl FnMut(RunMessage),
     ) -> anyhow::Result<()> {
         match decode(&line) {
             Ok(RunMessage::Waiting(text)) => show(&text),
-            Ok(message @ (RunMessage::Test { .. } | RunMessage::Scenario(_))) => on_result(message),
+            Ok(message @ (RunMessage::Test { .. } | RunMessage::Scenario(_))) => {
+                on_test_or_scenario(message);
+            }
             Ok(RunMessage::Report(text)) => self.report = Some(text),
             Ok(RunMessage::Finished { results, reason }) => self.results = Some((results, reason)),
-            // Later errors follow from the first.
+            // Keep only the first error, because later ones are its consequences.
             Ok(RunMessage::Failed(error)) => {
                 self.error.get_or_insert(error);
             }
-            // These messages are only meant for a fixture in a user's test.
+            // The child sends these only when it keeps a deployment running for a user's Rust
+            // test (a fixture). We did not ask for that.
             Ok(RunMessage::Accepted | RunMessage::Remarks(_) | RunMessage::Reply(_)) => {
                 anyhow::bail!("verify takes its caller for a fixture")
             }
-            // The line is no message. Steps written in Rust and `--report json=/dev/stdout` write
-            // to standard output too.
+            // The line is ordinary output and not a message. Steps written in Rust and
+            // `--report json=/dev/stdout` write to standard output too.
             Err(DecodeError::Foreign) => {
                 if shows_log {
                     show(&line);
@@ -201,7 +215,8 @@ impl VerifyOutput {
             return error.clone();
         }
 
-        // After a bug the whole log is shown, because a caught panic may be anywhere in it.
+        // The child catches a panic, goes on, and finally exits with `Exit::Bug`. The panic's text
+        // may thus be anywhere in the log, so all of it is shown.
         let first_shown = if self.exit == Some(Exit::Bug) {
             0
         } else {

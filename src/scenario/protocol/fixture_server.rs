@@ -35,7 +35,8 @@ type SharedStdin = Arc<Mutex<Option<ChildStdin>>>;
 
 /// A handle to a child process that serves one deployment.
 ///
-/// Dropping it waits for the child to exit, so the sender of the requests must be dropped first.
+/// Dropping it waits for the forwarding thread, which ends only when the channel of requests is
+/// closed. Drop the sender of that channel first, or the wait never ends.
 pub(crate) struct FixtureServer {
     stdin: SharedStdin,
     thread: Option<JoinHandle<()>>,
@@ -50,9 +51,11 @@ struct FixtureProcess {
     stdout: BufReader<ChildStdout>,
     /// The thread that collects the child's standard error.
     log_reader: Option<JoinHandle<String>>,
-    /// Whether the child has confirmed that it speaks our protocol.
+    /// Whether the child speaks our protocol. This becomes true when it sends
+    /// [`RunMessage::Accepted`], and false again if it sends a message that we cannot decode.
     has_accepted: bool,
-    /// The child's notes about the run that were printed already.
+    /// The child's remarks about the run that were printed already. A remark that the child sends
+    /// again is not printed twice.
     shown_remarks: BTreeSet<String>,
     /// The reason why the child failed, once it is known.
     error: Option<String>,
@@ -132,9 +135,9 @@ impl FixtureProcess {
 
     /// Sends a request. Returns the reply, or the reason why the child exited without one.
     fn ask(&mut self, request: &ScenarioRequest) -> ReplyResult {
-        let line =
-            request.line().map_err(|error| ScenarioRequestError::no_verdict(error.to_string()))?
-                + "\n";
+        let encoded =
+            request.line().map_err(|error| ScenarioRequestError::no_verdict(error.to_string()))?;
+        let line = encoded + "\n";
         if let Err(error) = write_if_open(&self.stdin, &line) {
             tracing::debug!(%error, "the program has ended, and its output says why");
         }
@@ -155,13 +158,15 @@ impl FixtureProcess {
                     self.shown_remarks.extend(remarks);
                 }
                 Ok(RunMessage::Reply(reply)) if self.has_accepted => return Some(reply),
-                // Later errors follow from the first.
+                // Keep only the first error, because later ones are its consequences.
                 Ok(RunMessage::Failed(error)) => {
                     self.error.get_or_insert(error);
                 }
+                // Skip all other messages, and lines of ordinary output (`Foreign`).
                 Ok(_) | Err(DecodeError::Foreign) => {}
-                // The child is another build, so no later reply counts. Close its input, or it
-                // would wait for the next request.
+                // The child is another build of this program, such as an older installed version,
+                // so none of its later replies can be trusted. Close its input to make it exit.
+                // Otherwise it would wait for the next request while we wait for its output.
                 Err(error) => {
                     close(&self.stdin);
                     self.error =
@@ -173,16 +178,18 @@ impl FixtureProcess {
         None
     }
 
-    /// Explains why the child has exited. If it never accepted the request, adds how to install the
-    /// right build.
+    /// Explains why the child has exited. If it does not speak our protocol, adds how to install
+    /// the right build.
     fn explain_failure(&mut self) -> String {
         let error = self.error.take().unwrap_or_else(|| self.error_from_log());
+        // Keep the error for later requests, because the log can be read only once.
         self.error = Some(error.clone());
 
         if self.has_accepted { error } else { [error, installation_hint()].join("\n") }
     }
 
-    /// Builds an error message from the end of the log, for a child that sent no error.
+    /// Waits for the child's log to end, and builds an error message from its last lines. This is
+    /// for a child that sent no error.
     fn error_from_log(&mut self) -> String {
         let log = self.log_reader.take().and_then(|reader| reader.join().ok()).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
@@ -194,8 +201,11 @@ impl FixtureProcess {
 
     /// Waits for the child to exit, and warns if it could not clean up.
     fn finish(mut self) {
+        // An error that is known by now was returned to the test as the reply to a request.
         let is_error_reported = self.error.is_some();
-        // Read the rest of the output, which may report that cleaning up failed.
+
+        // Read the rest of the output. If cleaning up fails, this stores that error in
+        // `self.error`, and no request is left to return it to.
         while self.next_reply().is_some() {}
 
         if let Err(error) = self.child.wait() {

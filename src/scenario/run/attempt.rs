@@ -5,7 +5,9 @@
 //! manifests in which a known fault is repaired. A retry can excuse a slow time, but it never hides
 //! lost writes.
 //!
-//! A result's `survival` holds the measurements of a built-in event, such as a deleted pod.
+//! A *job* is a Redis or Sentinel pod, and the limit on jobs decides how many cases run at once. An
+//! *event* is a built-in fault, such as a deleted pod. A result's field `survival` holds what was
+//! measured during the event.
 
 use super::{Round, end::ScenarioEnd, load::Throttle};
 use crate::{
@@ -21,7 +23,7 @@ use crate::{
     verdicts::{Outcome, Qualifier, ScenarioResult, doubt::Doubt, finding::Finding},
 };
 
-/// A retry after a stall may use the usual number of jobs divided by this.
+/// A retry after a stall or an overload may use the usual number of jobs divided by this.
 const RETRY_JOBS_DIVISOR: usize = 4;
 
 /// One run of a case.
@@ -31,7 +33,8 @@ pub(super) struct CaseAttempt {
     pub(super) index: usize,
     /// The number of this attempt, starting at 1.
     number: usize,
-    /// The reason why an earlier attempt gave no verdict.
+    /// How the load of the machine spoiled an earlier attempt. `None` unless the case was retried
+    /// with fewer jobs or alone: a retry on changed manifests does not set it.
     pub(super) retry_reason: Option<String>,
     /// Whether no other case may run at the same time.
     is_alone: bool,
@@ -81,8 +84,8 @@ impl CaseAttempt {
 
         match retry {
             Retry::WithFewerJobs { message, writes } => {
-                // The reason names the loss, because the retry may fail in another way. Its result
-                // then replaces this one.
+                // Name the loss in the reason. If the retry fails in another way, its result
+                // replaces this one, and only the reason still tells of the loss.
                 next.retry_reason = Some(match &writes {
                     WritesOutcome::Lost(loss) if !message.contains(loss.as_str()) => {
                         format!("{message}; {loss}")
@@ -107,7 +110,15 @@ impl CaseAttempt {
         next
     }
 
+    /// Whether the case was already retried because of the load of the machine.
+    fn was_retried_for_load(&self) -> bool {
+        self.retry_reason.is_some()
+    }
+
     /// Removes and returns the attempts of the next round: those that allow the most jobs.
+    ///
+    /// Ordinary attempts thus run first, then the retries with fewer jobs, and last the retries
+    /// that run alone.
     pub(super) fn take_round(pending: &mut Vec<Self>) -> Vec<Self> {
         let no_limit = usize::MAX;
         let most_jobs = pending.iter().map(|attempt| attempt.jobs(no_limit)).max();
@@ -119,9 +130,11 @@ impl CaseAttempt {
     pub(super) fn jobs(&self, run_limit: usize) -> usize {
         if self.is_alone {
             1
-        } else if self.retry_reason.is_some() {
-            // The load of the first round may have caused the stall.
-            Throttle::up_to(run_limit).jobs.div_ceil(RETRY_JOBS_DIVISOR)
+        } else if self.was_retried_for_load() {
+            // The load of the first round may have caused the stall. `run_limit` may be more than
+            // this machine has cores for, so divide the number with which a round really starts.
+            let usual_jobs = Throttle::up_to(run_limit).jobs;
+            usual_jobs.div_ceil(RETRY_JOBS_DIVISOR)
         } else {
             run_limit
         }
@@ -134,8 +147,8 @@ impl CaseAttempt {
     pub(super) fn merge_earlier_attempts(&self, result: &mut ScenarioResult) {
         let has_failed = matches!(result.outcome, Outcome::Failed { .. });
         let has_loss = result.survival.as_ref().is_some_and(|event| event.fails_requirement());
-        let has_failed_or_lost = has_failed || has_loss;
-        if !has_failed_or_lost && let Some(earlier_result) = &self.earlier.loss {
+        let looks_clean = !has_failed && !has_loss;
+        if looks_clean && let Some(earlier_result) = &self.earlier.loss {
             restore_earlier_result(result, earlier_result);
         }
 
@@ -145,6 +158,7 @@ impl CaseAttempt {
             qualify_pass_with_doubt(result, doubt);
         }
 
+        // The result of an event keeps its findings with the event's measurements.
         let findings = match &mut result.survival {
             Some(event) => &mut event.details.findings,
             None => &mut result.findings,
@@ -156,8 +170,10 @@ impl CaseAttempt {
         }
     }
 
-    /// Returns the reason why the case must run again after this attempt, if there is one. The
-    /// deployment must still be up.
+    /// Returns the reason why the case must run again after this attempt, if there is one.
+    /// `overload` describes the overload of the machine during the attempt, if there was one.
+    ///
+    /// The deployment must still be up, because this looks for crashing exporters in it.
     pub(super) async fn needed_retry(
         &self,
         case: &Case,
@@ -165,7 +181,7 @@ impl CaseAttempt {
         end: &ScenarioEnd,
         overload: Option<&str>,
     ) -> Option<Retry> {
-        if self.retry_reason.is_none()
+        if !self.was_retried_for_load()
             && let Some(retry) = Retry::after_load(end, overload)
         {
             return Some(retry);
@@ -175,10 +191,13 @@ impl CaseAttempt {
             return Some(Retry::OnRepairedCopy);
         }
 
-        // Each repair allows two more attempts: one on the new copy, which shows again which
-        // exporters crash, and one without those exporters.
+        // Limit the retries. Without repairs, only attempt 1 may be retried without its exporter.
+        // Each repair adds two attempts: one on the new copy, which shows again which exporters
+        // crash, and one without those exporters.
         let repair_count = case.subject.starts.repaired_faults().len();
         let has_attempts_left = self.number <= 1 + 2 * repair_count;
+
+        // This also records the crashes, so that later attempts leave those exporters out.
         let has_crashing_exporter = end.failure.is_some() && world.has_crashing_exporter().await;
         if has_crashing_exporter && has_attempts_left {
             return Some(Retry::WithoutExporter);
@@ -187,9 +206,11 @@ impl CaseAttempt {
     }
 }
 
-/// Replaces the result with an earlier one, but keeps its outage time and its reason for the retry.
+/// Replaces the result of a retry with that of the `earlier` attempt, which lost writes. Only the
+/// retry's outage time and the reason for the retry are kept.
 fn restore_earlier_result(result: &mut ScenarioResult, earlier: &ScenarioResult) {
     let mut restored = earlier.clone();
+    // An attempt has no outage time if its clients did not recover. A retry must not hide that.
     if let Some(event) = &mut restored.survival
         && event.down_ms.is_some()
     {
@@ -224,14 +245,17 @@ impl Retry {
         let is_explained = has_loss || failure.cause().is_some() || !failure.findings().is_empty();
         let is_unexplained_timeout = !is_explained && failure.is_due_to(Circumstance::Timeout);
 
+        // `Broken` means that the test itself failed, and `Failed` that a guarantee is violated.
         let message = match &end.outcome {
+            // A stall is reason enough, even if no overload was measured.
             Outcome::Broken { message, .. } if failure.is_due_to(Circumstance::Stall) => {
                 message.clone()
             }
-            Outcome::Failed { .. } if !is_unexplained_timeout => return None,
-            Outcome::Broken { message, .. } | Outcome::Failed { message, .. } => {
-                let overload = overload?;
-                format!("{overload}: {message}")
+            Outcome::Broken { message, .. } => describe_overload(overload?, message),
+            // An overload can make a wait time out, as when a pod is not ready in time. It cannot
+            // excuse any other violation, or a timeout whose cause in the manifests is known.
+            Outcome::Failed { message, .. } if is_unexplained_timeout => {
+                describe_overload(overload?, message)
             }
             _ => return None,
         };
@@ -250,11 +274,13 @@ impl Retry {
         world: &World,
         end: &mut ScenarioEnd,
     ) -> Self {
+        // At this point, `Kept` only means that the steps which ran have seen no loss.
         let Self::WithFewerJobs { message, writes: WritesOutcome::Kept } = self else {
             return self;
         };
 
-        let max_loss = |redis: &str| (round.limits)(&case.subject.system.name, redis).max_loss;
+        let system = &case.subject.system.name;
+        let max_loss = |redis: &str| (round.limits)(system, redis).max_loss;
         let writes = whole_run::check_writes(world, max_loss).await;
         if let WritesOutcome::Lost(loss) = &writes
             && !message.contains(loss.as_str())
@@ -265,6 +291,7 @@ impl Retry {
     }
 
     /// Returns the retry for a scenario that failed only because a step exceeded its time limit.
+    /// The caller has checked that this was the only reason.
     pub(super) fn after_late_step(end: &ScenarioEnd) -> Option<Self> {
         let Outcome::Failed { message, .. } = &end.outcome else { return None };
         Some(Self::Alone { message: message.clone(), has_loss: false })
@@ -300,6 +327,10 @@ impl Retry {
             Self::WithoutExporter => "waits to run again without the exporter that crashes",
         }
     }
+}
+
+fn describe_overload(overload: &str, message: &str) -> String {
+    format!("{overload}: {message}")
 }
 
 /// Appends the text to the message of a failed or broken outcome.

@@ -47,36 +47,51 @@ pub(super) fn mark_blocked(cases: &[Case], results: &mut [ScenarioResult]) {
 /// Whether a failed case is blocked. `failures` holds all failed cases, including this one.
 fn is_blocked(case: &Case, result: &ScenarioResult, failures: &[FailedCase<'_>]) -> bool {
     // A scenario with the tag `DEPLOYS_TAG` guarantees that the manifests start, so a failed start
-    // violates it. The tag `METRICS_TAG` does the same for an exporter that crashes.
-    if case.tests_one_redis() || case.mutant.is_some() || case.is_tagged(DEPLOYS_TAG) {
+    // violates it.
+    if !tests_whole_manifests(case) || case.is_tagged(DEPLOYS_TAG) {
         return false;
     }
+    // A metrics exporter that crashes violates the guarantees about metrics, and blocks all others.
     if is_caused_by_known_crash(case, result) {
         return !case.is_tagged(METRICS_TAG);
     }
-    // A repaired fault can still be the cause: a runbook applies the user's own files, and a
-    // variant may fail before the repair is known.
+    // The run repairs a fault only in its own copy of the manifests, so a scenario can still meet
+    // it. For example, a runbook applies the user's own files, or a variant fails before the repair
+    // is known.
     if is_caused_by_repaired_fault(case, result) {
         return true;
     }
 
-    // A failed precondition blocks the scenario, unless it starts a variant. A variant that fails
-    // for only one guarantee is what that guarantee tests.
+    // A failed `Given` step, such as `Given a tenant is registered`, blocks the scenario. The
+    // exception is a step that starts a variant, such as `Given Redis runs from the variant "tls"`:
+    // that the variant starts may be just what the guarantee tests.
     let step = last_step(case, result);
-    let is_precondition = step.is_some() && ended_in_precondition(case, result);
-    if is_precondition && !step.is_some_and(starts_a_variant) {
+    let failed_in_precondition = step.is_some() && ended_in_precondition(case, result);
+    let failed_to_start_variant = step.is_some_and(starts_a_variant);
+    if failed_in_precondition && !failed_to_start_variant {
         return true;
     }
 
     for other in failures.iter().filter(|other| other.result.has_same_cause_as(result)) {
-        let fails_other_guarantee = is_precondition && other.case.guarantee != case.guarantee;
-        if ended_on_unchanged_manifests(other.case, other.result) || fails_other_guarantee {
+        // The unchanged manifests fail in the same way. For example, `Then Redis is ready` fails
+        // here for the reason for which `Given Redis runs` fails there.
+        let is_fault_of_manifests = ended_on_unchanged_manifests(other.case, other.result);
+        // A variant that also fails for another guarantee is broken in general.
+        let is_broken_variant = failed_in_precondition && other.case.guarantee != case.guarantee;
+        if is_fault_of_manifests || is_broken_variant {
             return true;
         }
     }
     false
 }
 
+/// Whether the case is about the user's whole system, and not about one Redis of it or a mutant.
+/// The rules of this file apply only to such cases.
+fn tests_whole_manifests(case: &Case) -> bool {
+    !case.tests_one_redis() && case.mutant.is_none()
+}
+
+/// Whether the cause of the failure is a metrics exporter that the run has seen to crash.
 fn is_caused_by_known_crash(case: &Case, result: &ScenarioResult) -> bool {
     let Some(cause) = &result.cause else { return false };
     case.subject.crashes().iter().any(|crash| crash.cause.text == cause.text)
@@ -91,11 +106,12 @@ fn is_caused_by_repaired_fault(case: &Case, result: &ScenarioResult) -> bool {
 /// into its consequences.
 fn spread_failed_deployments(cases: &[Case], results: &mut [ScenarioResult]) {
     for (index, case) in cases.iter().enumerate() {
-        if case.tests_one_redis() || case.mutant.is_some() {
+        if !tests_whole_manifests(case) {
             continue;
         }
         let result = &results[index];
-        if !has_failed(result) || !ended_on_unchanged_manifests(case, result) {
+        let is_failed_deployment = has_failed(result) && ended_on_unchanged_manifests(case, result);
+        if !is_failed_deployment {
             continue;
         }
 
@@ -117,36 +133,42 @@ fn copy_failure(deployment: &ScenarioResult, result: &mut ScenarioResult) {
 
     result.outcome = Outcome::Failed { step: step.text.clone(), message: message.to_owned() };
     result.cause.clone_from(&deployment.cause);
-    result.manifests.clone_from(&deployment.manifests);
-    result.gap = None;
     result.stated_title.clone_from(&deployment.stated_title);
+    // The field `manifests` holds the lines of the manifests that the failure points to.
+    result.manifests.clone_from(&deployment.manifests);
+    // Forget why the scenario did not try its guarantee. `mark_blocked` decides that again.
+    result.gap = None;
     result.findings = deployment.rule_errors().cloned().collect();
 }
 
 /// Whether the result of the case is only a consequence of the failed `deployment`.
 fn follows_from(deployment: &ScenarioResult, case: &Case, result: &ScenarioResult) -> bool {
     let (_, message) = step_and_message(&deployment.outcome);
-    let fault = deployment.cause.as_ref().map_or(message, |cause| &cause.text);
+    let fault_text = deployment.cause.as_ref().map_or(message, |cause| &cause.text);
 
     match &result.outcome {
         // If a variant that we derive by editing the manifests does not start, its scenario is
-        // skipped, because our edit may be the cause.
+        // skipped, because our edit may be the cause. The edit is not to blame if the unchanged
+        // manifests fail with the same words. Numbers are masked, so that "0 of 5 ready" matches
+        // "0 of 3 ready".
         Outcome::Skipped { reason } => {
-            mask_numbered_words(reason).contains(&mask_numbered_words(fault))
+            mask_numbered_words(reason).contains(&mask_numbered_words(fault_text))
         }
-        // A warning usually means that a recommendation was ignored. If the scenario needs a
-        // deployment that does not start, the warning comes from that failure instead.
+        // A scenario whose steps are only recommended passes with a warning when they fail. For
+        // example, `Given Redis runs with a base64 password` times out and warns. If the
+        // deployment does not start at all, that warning would blame the wrong thing.
         Outcome::Passed => {
             let has_own_finding = result.findings.iter().any(|finding| !finding.repaired_in_copy);
-            has_own_finding
-                && result.guarantee == deployment.guarantee
-                && ScenarioDepth::from_case(case) > ScenarioDepth::Reads
+            let needs_deployment = ScenarioDepth::from_case(case) > ScenarioDepth::Reads;
+            has_own_finding && result.guarantee == deployment.guarantee && needs_deployment
         }
-        // Only a step that waits for Redis itself asks the diagnostic rules which manifest line is
-        // at fault. Other steps that meet the same crash need that line from the deployment.
+        // A step that waits for Redis, such as `Given Redis runs`, looks up the manifest line that
+        // makes a pod crash. Any other step that meets the same crash is blocked without knowing
+        // that line, and gets it from the failed deployment.
         Outcome::Failed { .. } => {
-            let is_same_crash = result.cause.as_ref().is_some_and(|cause| cause.text == fault);
-            result.is_blocked() && is_same_crash && !ended_on_unchanged_manifests(case, result)
+            let has_same_cause =
+                result.cause.as_ref().is_some_and(|cause| cause.text == fault_text);
+            result.is_blocked() && has_same_cause && !ended_on_unchanged_manifests(case, result)
         }
         Outcome::Unsupported { .. } | Outcome::Broken { .. } => false,
     }

@@ -64,8 +64,8 @@ impl Runner {
             return Err(self.postpone(attempt, case, environments).await);
         }
 
-        let began = Instant::now();
-        let load = LoadMeter::start();
+        let started_at = Instant::now();
+        let load_meter = LoadMeter::start();
         self.emit(Event::ScenarioStarted { index });
         let mut world = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
             Ok(evidence) => World::of(case.clone(), Arc::clone(environments), evidence),
@@ -74,17 +74,22 @@ impl Runner {
             }
         };
 
-        // Find the outcome.
+        // Run the steps. `end` says how the scenario ended, and each later check may change it.
         let mut end = self.run_steps(index, case, &mut world).await;
         files::check_after_failed_start(case, &mut world, &mut end).await;
         self.confirm_pass(index, case, &mut world, &mut end).await;
-        if let Some(limit) = judge::discard_if_limited(&mut world, &end.outcome).await {
-            end.discard(limit);
+        // The verdict does not count if this machine ran out of a resource, such as open files.
+        if let Some(resource_limit_failure) =
+            judge::discard_if_limited(&mut world, &end.outcome).await
+        {
+            end.discard(resource_limit_failure);
         }
 
         // Do everything that needs the running deployment, then tear it down.
-        let mut retry = self.find_retry(attempt, case, round, &load, &mut world, &mut end).await;
+        let mut retry =
+            self.find_retry(attempt, case, round, &load_meter, &mut world, &mut end).await;
         self.gather_evidence(&mut world).await;
+        // An interrupted run has no later round, so this attempt is the last.
         if self.cancel.is_cancelled() {
             retry = None;
         }
@@ -96,12 +101,14 @@ impl Runner {
         require_mutation(case, &world, &mut end);
         let mut result = ScenarioResult {
             retried: attempt.retry_reason.clone(),
-            ..self.new_result(case, end.outcome.clone(), began)
+            ..self.new_result(case, end.outcome.clone(), started_at)
         };
         complete_result(case, &mut world, end, &mut result);
         self.close_evidence(world.evidence(), &mut result).await;
         attempt.merge_earlier_attempts(&mut result);
 
+        // One more reason for a retry shows only in the finished result: an outage that was longer
+        // than the user allows.
         if retry.is_none() && !self.cancel.is_cancelled() {
             retry = Retry::after_long_outage(round, &result);
         }
@@ -124,6 +131,7 @@ impl Runner {
             return;
         }
 
+        // `watched` shows in the progress display what the checks are waiting for.
         let checked = tokio::select! {
             biased;
             checked = watched(
@@ -147,13 +155,15 @@ impl Runner {
         attempt: &CaseAttempt,
         case: &Case,
         round: &Round<'_>,
-        load: &LoadMeter,
+        load_meter: &LoadMeter,
         world: &mut World,
         end: &mut ScenarioEnd,
     ) -> Option<Retry> {
-        // A mutant is meant to fail, and its baseline has passed under the same load.
+        // Our parallel scenarios can be to blame only if several ran at once. They never excuse
+        // the failure of a mutant: it is meant to fail, and the same scenario without the mutant
+        // has passed under the same load.
         let may_be_our_load = round.is_crowded && case.mutant.is_none();
-        let overload = if may_be_our_load { load.overload() } else { None };
+        let overload = if may_be_our_load { load_meter.overload() } else { None };
         if let Some(retry) = attempt.needed_retry(case, world, end, overload.as_deref()).await {
             return tokio::select! {
                 retry = retry.with_lost_writes(round, case, world, end) => Some(retry),
@@ -161,12 +171,19 @@ impl Runner {
             };
         }
 
-        if !may_be_our_load || !self.is_only_late(attempt.index, case, world, end).await {
+        if !may_be_our_load {
             return None;
         }
 
-        // Check whether the scenario would have passed had it been in time. This leaves the
-        // warnings about the whole run in the world, and the next attempt keeps them.
+        // A step that was merely too slow gets a retry, but only if the rest of the scenario is
+        // sound. To find out, run the remaining steps and then the checks on the whole run.
+        let is_only_late = self.is_only_late(attempt.index, case, world, end).await;
+        if !is_only_late {
+            return None;
+        }
+
+        // The checks need an end that has passed, so they get a scratch one. They also leave their
+        // warnings in the world, and the next attempt keeps those.
         let mut end_if_in_time = ScenarioEnd::new(Outcome::Passed);
         self.confirm_pass(attempt.index, case, world, &mut end_if_in_time).await;
         if end_if_in_time.outcome != Outcome::Passed {
@@ -175,6 +192,8 @@ impl Runner {
         Retry::after_late_step(end)
     }
 
+    /// Stops the scenario's clients, and collects the logs and other evidence. After an
+    /// interruption, gives up when the grace period is over.
     async fn gather_evidence(&self, world: &mut World) {
         tokio::select! {
             () = world.gather() => {}
@@ -182,6 +201,8 @@ impl Runner {
         }
     }
 
+    /// Removes the deployment, unless `--keep` leaves it up for the user, or the run was
+    /// interrupted and removes it after the report.
     async fn tear_down(
         &self,
         case: &Case,
@@ -192,6 +213,7 @@ impl Runner {
     ) -> Teardown<'_> {
         if is_last_attempt {
             let is_deployed = world.stands();
+            // On a shared cluster, a disruptive case waits until all other deployments are gone.
             let blocks_others = environments.are_waited_for();
             if self.keeping.try_reserve(case, &end.outcome, is_deployed, blocks_others) {
                 return Teardown::Kept;
@@ -199,12 +221,13 @@ impl Runner {
         }
 
         if self.cancel.is_cancelled()
-            && let Some(worlds) = self.keeping.interrupted()
+            && let Some(worlds_to_remove_later) = self.keeping.interrupted()
         {
-            return Teardown::Postponed(worlds);
+            return Teardown::Postponed(worlds_to_remove_later);
         }
 
-        // A failed teardown replaces the outcome, unless the scenario has already failed.
+        // `leave` removes the deployment. If it cannot, its error replaces the outcome, unless the
+        // scenario has already failed.
         end.outcome = world.leave(end.outcome.clone()).await;
         Teardown::Done
     }
@@ -212,10 +235,10 @@ impl Runner {
     /// Redacts the secrets in the result, and writes it to the evidence.
     async fn close_evidence(&self, evidence: &Evidence, result: &mut ScenarioResult) {
         evidence::redact(self.store.redactor(), result);
-        if let Err(error) = evidence.close(result).await
-            // A pass without evidence does not count, but a violation does.
-            && !matches!(result.outcome, Outcome::Failed { .. })
-        {
+        let Err(error) = evidence.close(result).await else { return };
+
+        // A pass without evidence does not count, but a violation does.
+        if !matches!(result.outcome, Outcome::Failed { .. }) {
             result.outcome = evidence_error_outcome("writing the evidence", error);
         }
     }
@@ -271,6 +294,7 @@ impl Runner {
         environments: &Environments,
         error: EvidenceError,
     ) -> ScenarioResult {
+        // No step has run, so the outcome names none.
         let outcome = evidence_error_outcome("", error);
         release_unused_environment(environments, case).await;
 
@@ -300,7 +324,8 @@ fn require_mutation(case: &Case, world: &World, end: &mut ScenarioEnd) {
     }
 }
 
-/// Returns all assumptions of the scenario: those of its steps, of its findings and of a retry.
+/// Adds the assumptions of the findings and of a retry to those that the steps recorded in the
+/// world, and returns them all. An assumption is a way in which the run differed from production.
 fn collect_assumptions(world: &mut World, result: &ScenarioResult) -> Vec<Assumption> {
     let event_findings = result.survival.iter().flat_map(|survival| &survival.details.findings);
     for finding in result.findings.iter().chain(event_findings) {
@@ -329,6 +354,8 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
     world.stage.assumptions.extend(end.failure.as_ref().and_then(Failure::assumption).cloned());
 
     end.add_to(result);
+    // Mark the result as blocked if it shows by itself that another fault stopped the scenario.
+    // After the last round, the runner does this again and compares all results.
     blocking::mark_blocked(slice::from_ref(case), slice::from_mut(result));
 
     result.evidence = Some(world.evidence().folder().to_path_buf());
@@ -337,6 +364,7 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
     result.findings.extend(recommendations::warnings(world));
     result.fixtures = world.fixtures();
     result.history = world.history().map(Box::new);
+    // `survival` holds the measurements of a built-in event, such as a deleted pod or an upgrade.
     result.survival = world.event_row(result).map(Box::new);
     if let Some(survival) = &mut result.survival {
         survival.details.old_do_not_run = old_manifests_do_not_run;

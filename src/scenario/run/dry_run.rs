@@ -48,7 +48,7 @@ pub(crate) async fn dry_run(
 ) -> Result<Vec<String>, SpecError> {
     let definitions =
         definitions::read_definitions(&subject.system.documents, BaseFolder::CURRENT)?;
-    let mut run = DryRun {
+    let mut checker = DryRun {
         subject,
         definitions: &definitions,
         needs_by_step: HashMap::new(),
@@ -57,26 +57,29 @@ pub(crate) async fn dry_run(
         started_workloads: BTreeMap::new(),
     };
 
-    let manifests = run.load_manifests().await;
+    let manifests = checker.load_manifests().await;
     if let Some(set) = &manifests {
         for case in cases {
-            run.record_started_workloads(case, UNCHANGED_MANIFESTS, set).await;
+            checker.record_started_workloads(case, UNCHANGED_MANIFESTS, set).await;
         }
-        run.check_start_key(set).await;
+        checker.check_start_key(set).await;
     }
 
-    // An operator creates the objects of its Redis only when it runs, so they are not known here.
-    let known_manifests = if subject.untested().is_empty() { manifests } else { None };
+    // The manifests may have a Redis that cannot be run here, such as an operator's custom
+    // resource. The operator creates its pods and Services only in a cluster, so a step may name
+    // objects that no manifest has. With `None`, no object is reported as missing.
+    let are_all_objects_known = subject.untested().is_empty();
+    let known_manifests = if are_all_objects_known { manifests } else { None };
     for case in cases {
-        run.check_scenario(case, known_manifests.as_ref()).await;
+        checker.check_scenario(case, known_manifests.as_ref()).await;
     }
-    run.remark_on_started_workloads();
+    checker.remark_on_started_workloads();
 
-    run.check_steps_of_definitions();
-    run.check_hidden_steps()?;
-    run.check_citations(cases, coverage)?;
+    checker.check_steps_of_definitions();
+    checker.check_hidden_steps()?;
+    checker.check_citations(cases, coverage)?;
 
-    Ok(run.mistakes.values().map(|message| run.redactor.text(message)).collect())
+    Ok(checker.mistakes.values().map(|message| checker.redactor.text(message)).collect())
 }
 
 /// The name by which a step refers to the manifests themselves instead of a variant.
@@ -87,9 +90,11 @@ struct DryRun<'a> {
     subject: &'a Subject,
     /// The team's own step definitions.
     definitions: &'a [Definition],
-    /// The objects that each step needs, cached by the step's type and text. The search for the
-    /// step most similar to an undefined one is slow, and a mistake is often copied.
+    /// The objects that each step needs, or why the step cannot run, cached by the step's type and
+    /// text. The cache matters for an undefined step: the search for a similar step to suggest is
+    /// slow, and the same typo is often copied to many scenarios.
     needs_by_step: HashMap<(StepType, String), NeededObjects>,
+    /// Learns passwords from the manifests and the steps, and hides them in the messages.
     redactor: Redactor,
     /// The message of each mistake.
     mistakes: BTreeMap<MistakeKey, String>,
@@ -105,12 +110,14 @@ struct MistakeKey {
     first_line: String,
 }
 
-/// Everything that decides which workloads a case starts.
+/// Everything that decides which workloads a case starts. Cases that agree in these fields start
+/// the same workloads, so those are looked up only once.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct WorkloadChoice {
     variant: String,
     tests_one_redis: bool,
     runs_applications: bool,
+    /// Whether the scenario tests a built-in event, such as a deleted pod.
     has_event: bool,
 }
 
@@ -121,7 +128,8 @@ impl DryRun<'_> {
         self.mistakes.entry(MistakeKey { place, first_line }).or_insert(message);
     }
 
-    /// Records a mistake in a step. `lines` lead to the step, starting with the outermost.
+    /// Records a mistake in a step. `lines` starts with the line in the scenario. If that line uses
+    /// a definition, the lines inside the definition follow, and the last is the step itself.
     fn add_step_mistake(&mut self, lines: &[StepLine], problem: &str) {
         for line in lines {
             self.redactor.learn_from_step(&line.text);
@@ -202,38 +210,46 @@ impl DryRun<'_> {
     /// those manifests are unknown, no object counts as missing.
     async fn check_scenario(&mut self, case: &Case, manifests: Option<&Arc<ManifestSet>>) {
         let mut current_set = manifests.cloned();
-        // Once a step may have added objects or files, none counts as missing.
-        let mut may_have_added_objects = false;
+        // A step such as a shell command may create objects or files that we cannot foresee. After
+        // such a step, nothing is reported as missing.
+        let mut reports_missing = true;
 
         for (index, step) in case.scenario.steps.iter().enumerate() {
             let lines = case.scenario.source_lines(index);
+            // A step such as `Given Redis runs` goes back from a variant to the manifests.
             if Property::TakesManifestsAsWritten.applies_to(step) {
                 current_set = manifests.cloned();
             }
 
-            for (kind, name) in self.check_step(step, &lines) {
+            let needed = self.check_step(step, &lines);
+            for (kind, name) in needed {
                 if kind == "variant" {
                     current_set = self.check_variant(case, &name, manifests, &lines).await;
                 } else if kind == "file" {
-                    if !may_have_added_objects {
+                    if reports_missing {
                         self.check_file(&name, &lines);
                     }
                 } else if let Some(set) = &current_set {
-                    if !may_have_added_objects && let Err(missing) = resolve(set, kind, &name) {
+                    // Any other kind, such as "Service" or "Job", is an object of the manifests.
+                    if reports_missing && let Err(missing) = resolve(set, kind, &name) {
                         self.add_step_mistake(&lines, &missing.to_string());
                     } else if let Some(workload) = workload_not_started(case, set, kind, &name) {
                         self.add_step_mistake(&lines, &not_started_message(&workload));
                     }
                 }
             }
-            may_have_added_objects |= Property::MayAddObjects.applies_to(step);
+
+            if Property::MayAddObjects.applies_to(step) {
+                reports_missing = false;
+            }
         }
 
+        // This comes last, because it reads what `check_step` has cached for each step.
         self.check_refusals(case);
     }
 
-    /// Checks that a step can run, and returns the kind and name of each object that it needs. A
-    /// step that cannot run needs none.
+    /// Records a mistake if the step cannot run, for example because it is undefined. Otherwise
+    /// returns the kind and name of each object that the step needs.
     fn check_step(&mut self, step: &Step, lines: &[StepLine]) -> Vec<(&'static str, String)> {
         let needs = self
             .needs_by_step
@@ -282,8 +298,11 @@ impl DryRun<'_> {
         }
     }
 
-    /// Returns the manifests of a variant, or `None` if they are unknown. A derived variant may
-    /// have more objects than the manifests, so its own are unknown.
+    /// Returns the manifests of a variant, or the message of the mistake if it does not exist or
+    /// load.
+    ///
+    /// `Ok(None)` means that its objects are unknown. That is so for a derived variant, because the
+    /// run's edit may add objects to the manifests.
     async fn load_variant(
         &self,
         name: &str,
@@ -299,6 +318,7 @@ impl DryRun<'_> {
                 Ok(Some(set))
             }
             Variant::Overlay(_, Err(error)) => Err(format!("{:#}", anyhow::Error::new(error))),
+            // `Derived` only means that there is no overlay of this name. It may still be a typo.
             Variant::Derived if derivable().any(|derived| derived == name) => Ok(None),
             Variant::Derived => {
                 let variant_names: Vec<String> = self
@@ -312,8 +332,9 @@ impl DryRun<'_> {
         }
     }
 
-    /// Records the steps that a run would refuse. Stops at the first undefined step, because the
-    /// steps after it cannot be judged.
+    /// Records the steps that a run would refuse, such as a shell block with a `kubectl` command
+    /// that is not supported. Stops at the first undefined step, because the steps after it cannot
+    /// be judged.
     fn check_refusals(&mut self, case: &Case) {
         for (index, step) in case.scenario.steps.iter().enumerate() {
             let needs = self.needs_by_step.get(&(step.ty, step.value.clone()));
@@ -334,16 +355,20 @@ impl DryRun<'_> {
         let definitions = self.definitions;
         for definition in definitions {
             for step in normalize_steps(definition.steps.clone(), definitions) {
-                if Definition::is_constant(&step)
-                    && !definitions.iter().any(|other| other.matches(&step))
-                {
+                if !Definition::is_constant(&step) {
+                    continue;
+                }
+
+                let uses_definition = definitions.iter().any(|other| other.matches(&step));
+                if !uses_definition {
+                    // Only the recorded mistake matters here, and not the objects.
                     self.check_step(&step, &[StepLine::new(&step, &definition.place.file)]);
                 }
             }
         }
     }
 
-    /// Records the definitions that hide a built-in step.
+    /// Records each definition that matches the text of a built-in step, and would thus replace it.
     fn check_hidden_steps(&mut self) -> Result<(), SpecError> {
         let subject = self.subject;
         for error in shadowing_definition_errors(&subject.system, subject.options.root())? {
@@ -381,6 +406,7 @@ impl DryRun<'_> {
 /// Returns the workload that a step needs for this object, if the key `start` in the config file
 /// keeps that workload from starting.
 fn workload_not_started(case: &Case, set: &ManifestSet, kind: &str, name: &str) -> Option<String> {
+    // A Service may be named with its port, as in `redis:6379`.
     let name = name.split(':').next()?;
     let left_out = case.excluded_workloads(set);
 
@@ -395,7 +421,8 @@ fn workload_not_started(case: &Case, set: &ManifestSet, kind: &str, name: &str) 
 fn provides<'s>(set: &'s ManifestSet, workload: &Workload<'s>, kind: &str, name: &str) -> bool {
     match kind {
         "Service" => {
-            workload.lasts() && services(set, workload).any(|service| service.is_called(name))
+            let keeps_running = workload.lasts();
+            keeps_running && services(set, workload).any(|service| service.is_called(name))
         }
         "workload" | "Job" => workload.object.is_called(name),
         _ => false,

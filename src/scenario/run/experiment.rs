@@ -1,10 +1,12 @@
-//! Runs the experiments of `mutate`, which test whether scenarios notice a mistake in the
-//! manifests.
+//! Runs the experiments of the command `mutate`, which test whether scenarios notice a deliberate
+//! mistake in the manifests.
 //!
-//! A mutant is a change that is written for one built-in example, and a general mistake can be made
-//! in any manifests. Both are tried in the same three stages: a baseline on the unchanged
-//! manifests, a cheap first round, and a second round for whatever is still undecided. A case is
-//! one scenario to run, and the fate of a change says whether a scenario noticed it.
+//! There are two kinds of experiment. One tries a *mutant*, a change that is written for one
+//! built-in example. The other tries *general mistakes*, which can be made in any manifests.
+//!
+//! Both have the same three stages: a *baseline* on the unchanged manifests, a cheap first round,
+//! and a second round for whatever is still undecided. A *case* is one scenario to run, and the
+//! *fate* of a change says whether a scenario noticed it.
 
 use crate::{
     report::Purpose,
@@ -22,7 +24,8 @@ pub(crate) trait Experiment {
     /// Whether the experiment proves nothing unless the baseline runs.
     fn needs_baseline(&self) -> bool;
 
-    /// Returns the cases whose results may make the other cases unnecessary.
+    /// Returns the few cases to try first, because their results may decide the experiment. For
+    /// example, once one scenario has noticed a mutant, the others need not run.
     fn first_round(&self, results: &ExperimentResults) -> Vec<Case>;
 
     /// Returns the cases that are still needed after the first round.
@@ -35,7 +38,8 @@ pub(crate) trait Experiment {
 /// The results of one experiment so far. Each list is in the order of its cases.
 #[derive(Default)]
 pub(crate) struct ExperimentResults {
-    /// Whether the baseline of the whole run is green, not only that of this experiment.
+    /// Whether the baseline passed. This is about the baselines of all experiments together, and
+    /// not only about the field `baseline`.
     pub(super) has_green_baseline: bool,
     pub(super) baseline: Vec<ScenarioResult>,
     pub(super) first_round: Vec<ScenarioResult>,
@@ -109,6 +113,7 @@ impl<'a> Experiments<'a> {
             self.executor.execute(Purpose::Baseline, &cases)
         };
 
+        // Give each experiment the results of its own scenarios.
         for tracked in &mut self.experiments {
             tracked.results.baseline = tracked
                 .experiment
@@ -148,8 +153,10 @@ impl<'a> Experiments<'a> {
         self.run_round(ExperimentRound::First);
         self.run_round(ExperimentRound::Second);
 
-        run.mutation.interrupted = self.executor.is_interrupted();
-        run.mutation.baseline.interrupted = run.mutation.interrupted;
+        // Record an interruption first, because `conclude` reads it from `run`.
+        let is_interrupted = self.executor.is_interrupted();
+        run.mutation.interrupted = is_interrupted;
+        run.mutation.baseline.interrupted = is_interrupted;
         for tracked in &self.experiments {
             tracked.experiment.conclude(&tracked.results, run);
         }
@@ -167,6 +174,7 @@ impl<'a> Experiments<'a> {
             return;
         }
 
+        // The results are in the order of the cases, so each experiment takes the next few.
         let mut results = self.executor.execute(Purpose::Mutants, &all_cases).into_iter();
         for (tracked, cases) in self.experiments.iter_mut().zip(cases_by_experiment) {
             tracked.results_mut(round).extend(results.by_ref().take(cases.len()));

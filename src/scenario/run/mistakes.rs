@@ -73,21 +73,22 @@ struct MutatedCase<'c> {
     changed: Case,
 }
 
-/// The result of starting a Redis in the first round.
+/// The result of a case of the first round. Each such case looks for the settings of a mistake,
+/// even on the unchanged manifests, because those may have the settings already.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum StartOutcome {
     /// Redis does not start, for this reason.
     Fails(String),
-    /// Redis runs with the settings that the mistake sets.
+    /// Redis runs, and its settings have the values that the mistake sets.
     WithTheSettings,
-    /// Redis runs, but a setting has another value than the mistake sets.
+    /// Redis runs, but some setting differs from the value that the mistake sets.
     WithOtherSettings,
     /// The test itself failed, or did not run.
     Unknown,
 }
 
-/// The starts of one Redis without the mistake (`before`) and with it (`after`). Both are indices
-/// into `MistakeExperiment::starts`.
+/// Two starts of one Redis: without the mistake and with it. Each is given by its index among the
+/// cases of the first round.
 struct StartComparison {
     before: usize,
     after: usize,
@@ -120,23 +121,29 @@ impl Experiment for MistakeExperiment {
     fn conclude(&self, results: &ExperimentResults, run: &mut MutationRun) {
         run.mistakes.systems.push(self.subject().system.name.clone());
 
-        // After an interruption, a scenario that did not run might have noticed a mistake.
+        // Record no fates if the results prove nothing. After an interruption, for example, a
+        // scenario that did not run might have noticed a mistake.
         let has_mutants = self.mutant_names().next().is_some();
         if !results.has_green_baseline || run.mutation.interrupted || !has_mutants {
             return;
         }
 
+        // The user has named both the guarantees and the mistakes to try on them.
+        let user_chose_both = run.mistakes.scope == MutationScope::Selected;
         let mut guarantees = self.guarantees_with_reactions(results);
         for prepared in &self.mistakes {
             let fate = self.fate_of_general(prepared, results, &guarantees);
             for guarantee in &mut guarantees {
                 let has_missed_mistake =
                     self.should_have_noticed(guarantee, prepared.mistake, &fate);
-                // Only a touched guarantee is at fault if it holds under every mistake.
-                guarantee.is_touched |=
-                    has_missed_mistake || run.mistakes.scope == MutationScope::Selected;
-                guarantee.misses_lost_data |=
-                    has_missed_mistake && self.has_unproven_data_check(guarantee);
+                // A guarantee that never fails is blamed only if it is "touched", which means that
+                // some mistake concerns it. A guarantee about TLS need not notice lost data.
+                if has_missed_mistake || user_chose_both {
+                    guarantee.is_touched = true;
+                }
+                if has_missed_mistake && self.has_unproven_data_check(guarantee) {
+                    guarantee.misses_lost_data = true;
+                }
             }
             run.mistakes.results.push(self.mistake_result(&prepared.mistake.mutant, fate));
         }
@@ -204,6 +211,7 @@ impl MistakeExperiment {
         let name = mistake.mutant.name;
         let mut comparisons = Vec::new();
         for redis_index in one_redis_per_deployment(&self.roles) {
+            // The same Redis may have another index in the changed manifests, or be gone.
             let Some(changed_redis_index) = changed.counterpart(&self.set, redis_index) else {
                 continue;
             };
@@ -215,15 +223,19 @@ impl MistakeExperiment {
             } else {
                 "unchanged: Redis starts".into()
             };
-            let before = *unchanged_starts
+            let without_mistake = *unchanged_starts
                 .entry((redis_index, settings))
                 .or_insert_with(|| self.add_start(self.start_case(&title, redis_index, settings)));
 
             let title = format!("{name}: Redis starts with it");
             let start = self.start_case(&title, changed_redis_index, settings);
-            let after = self.add_start(Case { mutant: Some(&mistake.mutant), ..start });
+            let with_mistake = self.add_start(Case { mutant: Some(&mistake.mutant), ..start });
 
-            comparisons.push(StartComparison { before, after, has_settings });
+            comparisons.push(StartComparison {
+                before: without_mistake,
+                after: with_mistake,
+                has_settings,
+            });
         }
         comparisons
     }
@@ -242,6 +254,7 @@ impl MistakeExperiment {
             steps.push(build_step("Then", StepType::Then, text));
         }
 
+        // Any case will do as a template, because all belong to the same system.
         let template = &self.cases[0];
         let scenario = Arc::new(Scenario {
             name: title.into(),
@@ -356,6 +369,8 @@ impl MistakeExperiment {
                 id: case.guarantee.clone(),
                 promise: case.promise.clone(),
                 mistakes: self.reactions(&case.feature, &case.guarantee, &mutated, results),
+                // A guarantee that checks nothing is to blame whatever the mistakes are. For the
+                // others, `conclude` sets these two flags.
                 is_touched: cases.into_iter().all(targeted::checks_nothing),
                 misses_lost_data: false,
             });
@@ -373,7 +388,7 @@ impl MistakeExperiment {
     ) -> Vec<MistakeAttempt> {
         let passing_count =
             self.passing_cases(results).filter(|case| belongs_to(case, feature, id)).count();
-        let can_run_all = passing_count == self.cases_of_guarantee(feature, id).len();
+        let all_pass_unchanged = passing_count == self.cases_of_guarantee(feature, id).len();
 
         let mut attempts = Vec::new();
         for mutant in self.mutant_names() {
@@ -384,10 +399,11 @@ impl MistakeExperiment {
                 }
             }
 
-            // The smallest reaction is the most significant.
+            // `Reaction` sorts from `Violated` to `NotTested`, so the minimum matters most.
             let reaction = match reactions.into_iter().min() {
                 None => continue,
-                Some(Reaction::Holds) if !can_run_all => Reaction::NotTested {
+                // A scenario that this target could not run might have noticed the mistake.
+                Some(Reaction::Holds) if !all_pass_unchanged => Reaction::NotTested {
                     reason: "this target cannot run all of its scenarios".into(),
                 },
                 Some(reaction) => reaction,
@@ -403,15 +419,16 @@ impl MistakeExperiment {
         results: &ExperimentResults,
         guarantees: &[ChallengedGuarantee],
     ) -> MistakeFate {
-        // A mistake is harmless only if there is such a reason for every Redis.
+        // A mistake may be harmless: losing the data folder does not hurt a Redis that writes no
+        // files. The list is `None` unless there is such a reason for every Redis.
         let harmless_reasons: Option<Vec<&str>> =
             self.roles.redis.iter().map(prepared.mistake.harmless_reason).collect();
         let why_harmless = harmless_reasons.and_then(|reasons| reasons.first().copied());
 
         let early_fate = self.early_fate(prepared, results);
-        let can_run_all = self.passing_cases(results).count() == self.cases.len();
+        let all_pass_unchanged = self.passing_cases(results).count() == self.cases.len();
         match final_fate(prepared.mistake.mutant.name, early_fate, guarantees, why_harmless) {
-            MistakeFate::Survived if !can_run_all => MistakeFate::Undecided {
+            MistakeFate::Survived if !all_pass_unchanged => MistakeFate::Undecided {
                 reason: "no scenario that this target can run notices it".into(),
             },
             fate => fate,
@@ -429,7 +446,8 @@ impl MistakeExperiment {
             None
         };
 
-        // The check rejects the new value, so a scenario that passes has not seen that value.
+        // A targeted mutant never counts as survived. It sets a value that its check is certain to
+        // reject, so a scenario that still passes has not seen that value.
         let why_harmless = "the new value is overridden, or the step does not depend on it";
         final_fate(targeted.mutant.name, early_fate, guarantees, Some(why_harmless))
     }
@@ -458,8 +476,8 @@ impl MistakeExperiment {
             MistakeFate::Survived => {
                 cases.any(|case| targeted::checks_data(case) || targeted::checks_recovery(case))
             }
-            // Another guarantee noticed the mistake. One that only checks recovery may rely on
-            // that.
+            // Another guarantee noticed the mistake. That excuses a guarantee which only checks
+            // that Redis recovers, but not one which checks the data itself.
             MistakeFate::Killed { .. } => cases.any(targeted::checks_data),
             _ => false,
         }
@@ -471,7 +489,7 @@ impl MistakeExperiment {
             .mistakes
             .iter()
             .filter(|attempt| matches!(attempt.reaction, Reaction::Violated { .. }))
-            .any(|attempt| !TargetedMutant::is_possible_name(attempt.mutant));
+            .any(is_general_mistake);
         if is_violated_by_general_mistake {
             return false;
         }
@@ -479,6 +497,11 @@ impl MistakeExperiment {
         let cases = self.cases_of_guarantee(&guarantee.feature, &guarantee.id);
         cases.into_iter().any(targeted::checks_data)
     }
+}
+
+/// Whether a general mistake was tried, and not a targeted mutant. Only the name tells them apart.
+fn is_general_mistake(attempt: &MistakeAttempt) -> bool {
+    !TargetedMutant::is_possible_name(attempt.mutant)
 }
 
 /// Whether the case tests the guarantee with this id in this feature.
@@ -509,7 +532,7 @@ fn apply_mistake(
 fn can_notice(case: &Case, early_fate: Option<&MistakeFate>) -> bool {
     match early_fate {
         None => true,
-        // A check of the files needs no running Redis.
+        // Redis does not start, but a scenario that only reads the files can still run.
         Some(MistakeFate::Stillborn { .. }) => {
             ScenarioDepth::from_case(case) == ScenarioDepth::Reads
         }
@@ -519,6 +542,7 @@ fn can_notice(case: &Case, early_fate: Option<&MistakeFate>) -> bool {
 
 /// Returns the index of one Redis of each deployment: the master, if the manifests name it.
 fn one_redis_per_deployment(roles: &Roles) -> Vec<usize> {
+    // A workload that is scaled to 0 pods starts no Redis.
     let mut masters_first: Vec<usize> = (0..roles.redis.len())
         .filter(|index| roles.redis[*index].server.replicas != Some(0))
         .collect();
@@ -580,6 +604,7 @@ fn fate_from_starts(
     comparisons: &[StartComparison],
     starts: &[StartOutcome],
 ) -> Option<MistakeFate> {
+    // This is `Some` only if every Redis fails to start.
     let failures: Option<Vec<&str>> =
         comparisons.iter().map(|comparison| comparison.new_failure(starts)).collect();
     if let Some([reason, ..]) = failures.as_deref() {
@@ -587,6 +612,7 @@ fn fate_from_starts(
         return Some(MistakeFate::Stillborn { reason });
     }
 
+    // Return `None` if the settings take effect in any Redis, or if the mistake has no settings.
     let reasons: Vec<&str> = comparisons
         .iter()
         .filter(|comparison| comparison.has_settings)
@@ -615,6 +641,7 @@ fn reaction(case: &Case, scenario_name: &str, result: &ScenarioResult) -> Reacti
             step: step.into(),
             message: message.into(),
         },
+        // A mistake that found nothing to change also ends as `Broken`, but is merely untested.
         Outcome::Broken { .. } if message != NOTHING_TO_CHANGE => Reaction::Broken { reason },
         Outcome::Broken { .. } | Outcome::Skipped { .. } | Outcome::Unsupported { .. } => {
             Reaction::NotTested { reason }
@@ -622,7 +649,7 @@ fn reaction(case: &Case, scenario_name: &str, result: &ScenarioResult) -> Reacti
     }
 }
 
-/// The reaction of one guarantee to a mistake. The smallest is the most significant.
+/// The reaction of one guarantee to a mistake. These sort by their reaction, violations first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct GuaranteeReaction<'g> {
     reaction: &'g Reaction,

@@ -80,7 +80,8 @@ pub(crate) type LimitsLookup<'a> = &'a dyn Fn(&str, &str) -> SurvivalLimits;
 struct Round<'a> {
     environments: Arc<Environments>,
     limits: LimitsLookup<'a>,
-    /// The limit for the total weight of the running cases.
+    /// The limit for the total weight of the running cases. The weight of a case is the number of
+    /// Redis and Sentinel pods that it counts for.
     max_jobs: usize,
     /// The limit for the number of running cases, which comes from the limit on open files.
     max_running: usize,
@@ -122,7 +123,8 @@ impl Runner {
         let mut pending: Vec<CaseAttempt> = (0..cases.len()).map(CaseAttempt::first).collect();
         while !pending.is_empty() {
             let attempts = CaseAttempt::take_round(&mut pending);
-            // If manifests did not start in the last round, go on with their repaired copy.
+            // If the manifests did not start in the last round, a scenario may have proposed a
+            // repair. From this round on, the cases deploy a copy with that repair.
             for case in cases {
                 case.subject.starts.adopt_repairs();
             }
@@ -161,7 +163,8 @@ impl Runner {
         let cases: Vec<Case> =
             attempts.iter().map(|attempt| all_cases[attempt.index].clone()).collect();
 
-        // Scenarios that only wait count as no job, but they hold open files too.
+        // A scenario that only waits has the weight 0, so `max_jobs` does not limit how many of
+        // those run. Each still holds open files, so the number of cases has a limit of its own.
         let max_running = open_files::max_parallel_jobs();
         let allowed_jobs = attempts.iter().map(|attempt| attempt.jobs(self.jobs)).max();
         let max_jobs = allowed_jobs.unwrap_or(1).min(max_running);
@@ -195,12 +198,13 @@ impl Runner {
         round: &Round<'_>,
         on_result: OnResult<'_>,
     ) -> Vec<Option<Result<ScenarioResult, CaseAttempt>>> {
-        // The queue holds the index and the weight of each case that has not started.
+        // The queue holds each case that has not started: its position in `cases`, and its weight.
         let mut waiting =
             VecDeque::from(order_for_cluster(cases, self.provider.can_remove_nodes()).await);
         let mut running = FuturesUnordered::new();
         let mut running_weight = 0;
         let mut results = vec![None; cases.len()];
+        // The throttle adapts the limit on the total weight to the load of the machine.
         let mut throttle = Throttle::up_to(round.max_jobs);
 
         loop {
@@ -210,14 +214,15 @@ impl Runner {
                 if self.cancel.is_cancelled() {
                     break;
                 }
-                let Some((index, weight)) = waiting.pop_front() else { break };
+                let Some((position, weight)) = waiting.pop_front() else { break };
 
-                // One job means one case at a time, whatever its weight.
+                // With a limit of one job, cases must run one at a time. A case of weight 0 would
+                // let the next one start beside it, so every case counts as 1.
                 let weight = if round.max_jobs == 1 { 1 } else { weight };
                 running_weight += weight;
                 running.push(async move {
-                    let result = self.run_case(&attempts[index], &cases[index], round).await;
-                    (index, weight, result)
+                    let result = self.run_case(&attempts[position], &cases[position], round).await;
+                    (position, weight, result)
                 });
             }
 
@@ -226,13 +231,15 @@ impl Runner {
                 ended = running.next() => ended,
                 () = pause(load::ADJUSTMENT_PERIOD), if !waiting.is_empty() => continue,
             };
-            let Some((index, weight, result)) = ended else { break };
+            // `None` means that no case runs any more, and none could be started.
+            let Some((position, weight, result)) = ended else { break };
 
             running_weight -= weight;
             if let Ok(result) = &result {
-                on_result(attempts[index].index, result);
+                let index_in_whole_run = attempts[position].index;
+                on_result(index_in_whole_run, result);
             }
-            results[index] = Some(result);
+            results[position] = Some(result);
         }
         results
     }
@@ -249,6 +256,8 @@ impl Runner {
 
     /// Creates the result of a case, with only its outcome and its times filled in.
     fn new_result(&self, case: &Case, outcome: Outcome, started_at: Instant) -> ScenarioResult {
+        // A result gives its start as the time since the run began.
+        let start_offset = self.store.clock().elapsed().saturating_sub(started_at.elapsed());
         ScenarioResult {
             system: case.subject.system.name.clone(),
             feature: case.feature.clone(),
@@ -270,7 +279,7 @@ impl Runner {
             findings: Vec::new(),
             manifests: Vec::new(),
             fixtures: Vec::new(),
-            started: self.store.clock().elapsed().saturating_sub(started_at.elapsed()),
+            started: start_offset,
             took: started_at.elapsed(),
             evidence: None,
             history: None,

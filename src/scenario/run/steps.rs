@@ -37,11 +37,13 @@ impl Runner {
         }
 
         self.learn_secrets(scenario);
+        // Find the function of each step. An undefined step ends the scenario before it starts.
         let steps = match binding::bind(case) {
             Ok(steps) => steps,
             Err(outcome) => return ScenarioEnd::new(outcome),
         };
 
+        // The scenario counts as passed until a step fails or the run is interrupted.
         let mut end = ScenarioEnd::new(Outcome::Passed);
         for (step_index, step) in steps.iter().enumerate() {
             self.announce(case_index, scenario, step_index, world).await;
@@ -67,10 +69,13 @@ impl Runner {
         end
     }
 
-    /// Whether the scenario failed only because it exceeded a time limit.
+    /// Runs the steps after one that failed by exceeding its time limit. Returns true if each of
+    /// them passes or is merely late too. Returns false, and runs nothing, if the scenario ended in
+    /// another way.
     ///
-    /// To find out, this runs the steps after the late one, so that a retry of the scenario cannot
-    /// hide a loss of data.
+    /// A scenario that is only late gets a retry. Without the remaining steps, that retry could
+    /// hide a loss of data: if a failover is slow and also loses writes, the step that counts the
+    /// writes would never see it.
     pub(super) async fn is_only_late(
         &self,
         case_index: usize,
@@ -90,6 +95,8 @@ impl Runner {
             match self.call_step(case_index, step, world).await {
                 Some(Ok(())) => {}
                 Some(Err(failure)) if failure.is_due_to(Circumstance::Late) => {}
+                // The step failed, or the run was interrupted. The scenario's failure is still
+                // the late step, so make that the current step again.
                 Some(Err(_)) | None => {
                     world.advance_to_step(late_index);
                     return false;
@@ -120,7 +127,8 @@ impl Runner {
         // A line that uses a definition expands to several steps, but is announced only once.
         let starts_line = !scenario.continues_previous_step(step_index);
 
-        // This comes before the pause, so that the pause does not count for the previous step.
+        // Announce the fault before the pause. Otherwise the display would count the pause as a
+        // part of the previous step.
         if starts_line && line_injects_fault(scenario, step_index) {
             self.emit(Event::FaultAnnounced { index: case_index });
         }
@@ -128,6 +136,7 @@ impl Runner {
         if !pause_before_fault.is_zero()
             && Property::InjectsFault.applies_to(&scenario.steps[step_index])
         {
+            // Keep showing the clients' writes during the pause.
             tokio::select! {
                 () = pause(pause_before_fault) => {}
                 never = self.follow_clients(case_index, world.clients()) => match never {},
@@ -143,7 +152,8 @@ impl Runner {
             world.evidence().timeline("step", json!({ "text": text }));
         }
 
-        // A step inside a definition has more than one line. The last is the step itself.
+        // A step that comes from a definition has several source lines: first the scenario's line,
+        // which was announced above, and last its own line inside the definition.
         if let [_, .., inner] = &scenario.source_lines(step_index)[..] {
             world.evidence().timeline("inner-step", json!({ "text": inner.with_keyword() }));
         }
@@ -182,9 +192,13 @@ fn end_of_draft(scenario: &Scenario) -> ScenarioEnd {
         scenario.place.line
     );
 
+    // The text is also the cause. It names the Rule's line, so different drafts do not appear to
+    // share one cause.
+    let skip = Failure::skipped(&text).caused_by(Cause { text, ..Cause::default() });
+
+    // `fail` replaces the initial outcome with `Skipped`, and keeps the cause.
     let mut end = ScenarioEnd::new(Outcome::Passed);
-    // The text is also the cause, so that different drafts do not appear to share one cause.
-    end.fail(Failure::skipped(&text).caused_by(Cause { text, ..Cause::default() }));
+    end.fail(skip);
     end
 }
 
@@ -203,7 +217,8 @@ fn fail_or_warn(
     world: &mut World,
     end: &mut ScenarioEnd,
 ) -> ControlFlow<()> {
-    // A step that reads or deploys the unchanged manifests is never a mere recommendation.
+    // A step that reads or deploys the unchanged manifests, such as `Given Redis runs`, is never a
+    // mere recommendation. Its failure blocks every guarantee.
     let is_required = Property::TakesManifestsAsWritten.applies_to(&scenario.steps[step_index]);
     let after_warning = if is_required {
         Err(failure)
@@ -214,7 +229,7 @@ fn fail_or_warn(
     // `Ok` means that the failure was turned into a warning.
     match after_warning {
         Ok(()) if scenario.steps.role(step_index) == StepType::Then => ControlFlow::Continue(()),
-        // The remaining steps need what this one was to set up.
+        // A `Given` or `When` step failed. The later steps depend on it, so they cannot run.
         Ok(()) => ControlFlow::Break(()),
         Err(failure) => {
             end.fail_at(scenario, step_index, failure);

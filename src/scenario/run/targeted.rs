@@ -46,15 +46,18 @@ impl TargetedMutant {
         let mut mutants: Vec<Self> = Vec::new();
         for case in cases {
             for check in checks(case) {
+                // A check may be about the answer to an earlier request, so it needs that step.
                 let last_request = steps_before(case, check.index)
                     .rfind(|step| Property::SendsRequest.applies_to(step));
+                // The counterexample is the change to the manifests that the check must reject.
                 let Some(counterexample) = Counterexample::for_step(check.step, last_request)
                 else {
                     continue;
                 };
 
-                // Keep the mutant only if it changes something. A variant of the manifests is only
-                // rendered when its scenario runs, so the change cannot be tried on it here.
+                // Keep the mutant only if it changes something, which `apply` tells us on a copy.
+                // A variant, such as an overlay, is only rendered when its scenario runs. The
+                // change cannot be tried on it here, so its mutant is always kept.
                 let uses_variant = last_named(case, check.index, "variant").is_some();
                 if uses_variant || counterexample.apply(&mut manifests.clone()) {
                     let name = unique_name(&counterexample, &mutants);
@@ -65,7 +68,8 @@ impl TargetedMutant {
         mutants
     }
 
-    /// Whether a targeted mutant may have this name. Which ones exist depends on the manifests.
+    /// Whether the name has the prefix of a targeted mutant. That does not mean that the mutant
+    /// exists, which depends on the manifests.
     pub(crate) fn is_possible_name(name: &str) -> bool {
         name.starts_with(SETTING_PREFIX) || name.starts_with(FIELD_PREFIX)
     }
@@ -92,16 +96,18 @@ impl TargetedMutant {
     }
 }
 
-/// Creates a mutant that is never freed, because a case holds its mutant until the program ends.
+/// Creates a mutant that is never freed. A case holds its mutant as `&'static`, because all other
+/// mutants are constants.
 fn leak_mutant(name: String, counterexample: Counterexample) -> &'static Mutant {
     let description = counterexample.describe().leak();
     let apply = move |manifests: &mut ManifestSet| counterexample.apply(manifests);
     let mutant = Mutant {
         name: name.leak(),
-        guarantee: "",
         what: description,
         change: Change::Computed(Box::leak(Box::new(apply))),
-        // A targeted mutant expects no particular failing step or message.
+        // A built-in mutant names the guarantee, the step and the message that must fail. A
+        // targeted mutant expects none in particular, so these are empty.
+        guarantee: "",
         killer: Killer { step: "", message: "" },
     };
     Box::leak(Box::new(mutant))
@@ -135,6 +141,7 @@ fn without_deployment(case: &Case, check_index: usize, manifests: &ManifestSet) 
     let scenario =
         Scenario { steps: steps.into(), tags: Vec::new(), ..case.scenario.as_ref().clone() };
 
+    // The dropped steps may have chosen one Redis by name. The check must still be about that one.
     let named_redis =
         last_named(case, check_index, "Redis").and_then(|name| index_of_redis(manifests, name));
     Case { scenario: Arc::new(scenario), redis: named_redis.or(case.redis), ..case.clone() }
@@ -167,7 +174,8 @@ struct IndexedStep<'c> {
     role: StepType,
 }
 
-/// Returns the steps that can violate the guarantee. Preconditions and recommendations cannot.
+/// Returns the steps that can violate the guarantee. `Given` steps cannot, and neither can the
+/// recommendations at the end of a scenario, whose failure is only a warning.
 fn decisive_steps(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
     case.scenario
         .steps
@@ -183,13 +191,15 @@ fn checks(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
     decisive_steps(case).filter(|indexed| indexed.role == StepType::Then)
 }
 
-/// Whether no manifests can make the scenario violate its guarantee. A scenario with the tag
-/// `DEPLOYS_TAG` always checks something: that the manifests start.
+/// Whether the scenario holds whatever the manifests say. A scenario with the tag `DEPLOYS_TAG`
+/// always checks something: that the manifests start.
 pub(super) fn checks_nothing(case: &Case) -> bool {
     !case.is_tagged(DEPLOYS_TAG) && decisive_steps(case).all(|indexed| is_always_true(indexed.step))
 }
 
-/// Whether the step only compares the name by which it has found its object.
+/// Whether the step only compares the name by which it has found its object. For example, a step
+/// that looks up the Service `redis` and checks that its `metadata.name` is `redis` cannot fail in
+/// that check.
 fn is_always_true(step: &Step) -> bool {
     Counterexample::for_step(step, None)
         .is_some_and(|counterexample| counterexample.is_impossible())
@@ -201,7 +211,8 @@ pub(super) fn checks_data(case: &Case) -> bool {
 }
 
 fn requires_kept_writes(step: &Step) -> bool {
-    // With the argument `all`, the same step requires that the writes are lost.
+    // One step has both meanings: `no acknowledged writes are lost` requires that they are kept,
+    // but `all acknowledged writes are lost` requires the opposite.
     Property::ChecksWrites.applies_to(step)
         && Property::ChecksWrites.first_argument(step) != Some("all")
 }

@@ -1,10 +1,10 @@
-//! Tests for the command `mutate` whether the scenarios notice one built-in mutant: chooses the
-//! scenarios that must notice it, and judges their results.
+//! Tests whether the scenarios notice one built-in mutant, for the command `mutate`. This file
+//! chooses the scenarios that must notice the mutant, and judges their results.
 //!
-//! A mutant is a deliberate mistake in the manifests. Its `killer` names the step that must fail
-//! and the expected message, and the mutant is killed if a scenario fails in that way. This
-//! outcome, its [`Fate`], follows from the results alone. The baseline is the same scenarios on the
-//! unchanged manifests, and a subject is a system under test.
+//! A *mutant* is a deliberate mistake in the manifests. Its field `killer` names the step that must
+//! fail and the expected message. The mutant is *killed* if a scenario fails in that way; that is
+//! one of its possible [`Fate`]s. The *baseline* is the same scenarios on the unchanged manifests,
+//! and a *subject* is a system under test.
 
 use super::experiment::{Experiment, ExperimentResults};
 use crate::{
@@ -54,24 +54,24 @@ impl Trial {
 
     /// Returns `None` if no scenario of the subject can kill the mutant.
     fn for_subject(mutant: &'static Mutant, subject: &Arc<Subject>) -> Option<Self> {
+        let can_kill = |guarantee: &str, scenario: &Scenario| {
+            guarantee == mutant.guarantee && has_step_containing(scenario, mutant.killer.step)
+        };
         let repetitions = 1;
-        let baseline =
-            Case::of(std::slice::from_ref(subject), repetitions, |guarantee, scenario| {
-                guarantee == mutant.guarantee && has_step_containing(scenario, mutant.killer.step)
-            });
+        let baseline = Case::of(std::slice::from_ref(subject), repetitions, can_kill);
         if baseline.is_empty() {
             return None;
         }
 
-        // Try the last scenario first. A document states the rule first and then the special cases,
-        // at which a mutant aims.
+        // Try the last scenario first. A feature file begins with the general case and ends with
+        // the special cases, and a mutant aims at a special case.
         let mut mutated: Vec<Case> = baseline
             .iter()
             .rev()
             .map(|case| Case { mutant: Some(mutant), ..case.clone() })
             .collect();
         // Quick scenarios go before slow ones, which may then never be needed. A scenario that
-        // disturbs the whole cluster is slow because it runs alone.
+        // disturbs the whole cluster is slow because it runs alone. `false` sorts first.
         mutated.sort_by_key(|case| (case.is_tagged("long"), case.manner() == Manner::Disturbs));
 
         Some(Self { mutant, system: subject.system.name.clone(), baseline, mutated })
@@ -90,6 +90,7 @@ impl Trial {
             guarantee: self.mutant.guarantee.into(),
             change: self.mutant.what.into(),
             fate: self.fate(baseline, mutated),
+            // The scenarios may run at the same time, so this is the longest and not the sum.
             took: mutated.iter().map(|result| result.took).max().unwrap_or(Duration::ZERO),
         }
     }
@@ -99,6 +100,7 @@ impl Trial {
         let killing = mutated.iter().find(|result| self.fate_if_killed(result).is_some())?;
         let error =
             killing.findings().into_iter().find(|finding| finding.severity == Severity::Error)?;
+        // `title()` derives a title if the finding states none. Store it in the finding.
         Some(Finding { title: Some(error.title()), ..error })
     }
 
@@ -189,7 +191,8 @@ fn fate_if_not_killed(mutated: &[ScenarioResult]) -> Fate {
     let mut missing_capability = None;
     for result in mutated {
         match &result.outcome {
-            // `Stillborn` means that the mutated manifests never got as far as the guarantee.
+            // `Stillborn` means that the mutant never reached the guarantee, and so proves nothing.
+            // For example, it keeps Redis from starting in `Given Redis runs`.
             Outcome::Failed { step, message } if step.starts_with("Given ") => {
                 return Fate::Stillborn { reason: format!("{step}: {message}") };
             }
@@ -201,10 +204,12 @@ fn fate_if_not_killed(mutated: &[ScenarioResult]) -> Fate {
             Outcome::Unsupported { capability, reason } => {
                 missing_capability = Some(format!("{capability}: {reason}"));
             }
+            // The scenario passed, was skipped, or failed in another way than the mutant expects.
             other => survival_reasons.push(format!("{}: {}", result.scenario, describe(other))),
         }
     }
 
+    // The fate is undecided only if the target could run none of the scenarios.
     match missing_capability {
         Some(reason) if survival_reasons.is_empty() => Fate::Undecided { reason },
         _ => Fate::Survived { reason: survival_reasons.join("; ") },

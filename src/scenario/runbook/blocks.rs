@@ -212,7 +212,8 @@ impl Block {
         predicate: impl Fn(&str) -> bool,
     ) -> Result<Self, MarkdownError> {
         self.edit(wanted, "left out", |command| {
-            predicate(command).then(|| "\n".repeat(command.matches('\n').count()))
+            let line_count = command.matches('\n').count();
+            predicate(command).then(|| "\n".repeat(line_count))
         })
     }
 
@@ -227,8 +228,11 @@ impl Block {
         })
     }
 
-    /// Returns a copy with the commands rewritten, and records each change in `edits`. `rewrite`
-    /// returns `None` for a command that stays as it is.
+    /// Returns a copy with the commands rewritten. `rewrite` returns the new text of a command, or
+    /// `None` to leave it as it is.
+    ///
+    /// Each change adds a note to `edits`, in the form `FILE:LINE: DESCRIPTION: COMMAND`. If no
+    /// command changes, the error says that `wanted` was not found.
     fn edit(
         &self,
         wanted: &str,
@@ -249,7 +253,8 @@ impl Block {
             line += u64::try_from(command.matches('\n').count()).unwrap_or_default();
         }
 
-        if edited.edits.len() == self.edits.len() {
+        let is_unchanged = edited.edits.len() == self.edits.len();
+        if is_unchanged {
             return Err(MarkdownError::NothingToEdit {
                 block: self.place.clone(),
                 wanted: wanted.to_owned(),

@@ -35,12 +35,12 @@ pub(crate) struct ScriptCalls {
 }
 
 impl ScriptCalls {
-    /// Scans a script. `folder` is its working directory, if that exists before the run. Only files
-    /// below that folder or below the repository's `root` are read.
-    pub(crate) fn in_script(script: &str, root: &Path, folder: Option<&Path>) -> Self {
+    /// Scans a script. `working_dir` is `None` if the script's directory is only created by the
+    /// run. Only files below that directory or below the repository's `root` are read.
+    pub(crate) fn in_script(script: &str, root: &Path, working_dir: Option<&Path>) -> Self {
         let mut scanner = CallScanner {
             root,
-            working_dir: folder.map(Into::into),
+            working_dir: working_dir.map(Into::into),
             has_real_docker: false,
             scanned_files: BTreeSet::new(),
         };
@@ -90,9 +90,11 @@ impl CallScanner<'_> {
         let script = without_here_documents(script);
 
         let mut calls = ScriptCalls::default();
+        let closing_char = None;
         let depth = 0;
-        for command in split_commands(&mut script.chars(), None, depth) {
+        for command in split_commands(&mut script.chars(), closing_char, depth) {
             let Some(words) = shlex::split(&command) else { continue };
+            // In `sudo timeout 5 kubectl get pods`, three words come before the program.
             let prefix_count = words.iter().take_while(|word| is_prefix(word)).count();
             if let [program, arguments @ ..] = &words[prefix_count..] {
                 let command_calls = self.scan_command(program, arguments);
@@ -105,6 +107,7 @@ impl CallScanner<'_> {
 
     fn scan_command(&mut self, program: &str, arguments: &[String]) -> ScriptCalls {
         match program {
+            // For example, `kubectl $ACTION pod/redis-0`.
             "kubectl" if has_variable_verb(arguments) => {
                 ScriptCalls::from_unknown("which verb of kubectl a variable holds".into())
             }
@@ -134,9 +137,13 @@ impl CallScanner<'_> {
             return if is_inline { self.scan_script(operand) } else { self.scan_file(operand) };
         }
 
+        // A path such as `./restore.sh` may be a shell script that we can read.
         if program.contains('/') {
-            self.scan_file(program)
-        } else if is_shell || program.starts_with('$') || OPAQUE_RUNNERS.contains(&program) {
+            return self.scan_file(program);
+        }
+
+        // We cannot see what is run by `cat script | sh`, by `$TOOL` or by `make`.
+        if is_shell || program.starts_with('$') || OPAQUE_RUNNERS.contains(&program) {
             ScriptCalls::for_opaque_program(program)
         } else {
             ScriptCalls::default()
@@ -153,12 +160,14 @@ impl CallScanner<'_> {
             return ScriptCalls::default();
         }
 
+        // A `cd` in the called script does not move its caller.
         let callers_dir = self.working_dir.clone();
         let mut calls = self.scan_script(&text);
         self.working_dir = callers_dir;
 
-        // A script with subcommands or functions may serve other purposes too, so the runbook may
-        // never reach its unsupported calls.
+        // A script with subcommands or functions may serve other purposes too. The runbook may call
+        // `ops.sh backup`, while the unsupported call is in `ops.sh deploy`. Such a call may never
+        // be reached, so it is only an open question.
         let has_branches = text.lines().map(str::trim_start).any(opens_branch);
         for message in std::mem::take(&mut calls.unsupported) {
             if has_branches {
@@ -173,6 +182,7 @@ impl CallScanner<'_> {
     /// Returns the canonical form of a path in the script. Returns `None` if the path does not
     /// exist, or is outside both the working directory and the repository.
     fn resolve(&self, name: &str) -> Option<PathBuf> {
+        // A runbook names the repository's root with this variable.
         let below_root = ["$REPOSITORY_ROOT", "${REPOSITORY_ROOT}"]
             .iter()
             .find_map(|variable| name.strip_prefix(variable));
@@ -257,9 +267,10 @@ fn here_document_delimiter(line: &str) -> Option<&str> {
 /// Splits a script into commands at each operator outside quotes, and drops its comments.
 ///
 /// The function calls itself for a subshell or a command substitution, with the character that
-/// closes it as `end`. The commands of a substitution are listed separately, and a placeholder
-/// replaces them in the surrounding command.
-fn split_commands(chars: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec<String> {
+/// closes it as `closing_char`. The commands of a substitution are listed separately, and a
+/// placeholder replaces them in the surrounding command. For example, `echo $(kubectl get pods)`
+/// gives `kubectl get pods` and `echo $…`.
+fn split_commands(chars: &mut Chars<'_>, closing_char: Option<char>, depth: usize) -> Vec<String> {
     let may_nest = depth < MAX_DEPTH;
     let mut commands = Vec::new();
     let mut command = String::new();
@@ -269,20 +280,23 @@ fn split_commands(chars: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec
         let follows_dollar = command.ends_with('$') && !command.ends_with("\\$");
         let opens_substitution = character == '`' || (character == '(' && follows_dollar);
 
+        // `None` means outside all quotes. Escapes and substitutions also work in double quotes.
         match (character, open_quote) {
             // A backslash escapes the next character.
             ('\\', None | Some('"')) => {
                 command.push(character);
                 command.extend(chars.next());
             }
-            (_, None) if Some(character) == end => break,
+            (_, None) if Some(character) == closing_char => break,
             (_, None | Some('"')) if opens_substitution && may_nest => {
-                let (closing, placeholder) = match character {
+                // Both forms become `$…`. The `$` of `$(` is already in the command.
+                let (inner_closing_char, placeholder) = match character {
                     '`' => ('`', "$…"),
                     _ => (')', "…"),
                 };
+                // `$((count + 1))` is a calculation, and holds no commands.
                 let is_arithmetic = chars.as_str().starts_with('(');
-                let inner_commands = split_commands(chars, Some(closing), depth + 1);
+                let inner_commands = split_commands(chars, Some(inner_closing_char), depth + 1);
                 if !is_arithmetic {
                     commands.extend(inner_commands);
                 }
@@ -298,6 +312,7 @@ fn split_commands(chars: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec
                 chars.find(|skipped| *skipped == '\n');
                 commands.push(std::mem::take(&mut command));
             }
+            // An operator ends the command. So does a bracket or backquote that nests too deeply.
             ('\n' | ';' | '|' | '&' | '(' | ')' | '`', None) => {
                 commands.push(std::mem::take(&mut command));
             }

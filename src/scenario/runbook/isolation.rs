@@ -60,14 +60,16 @@ pub(super) struct BlockIsolation {
 }
 
 impl BlockIsolation {
-    /// Sets the command's environment so that every Docker or Kubernetes client that it starts
-    /// connects to a port that refuses the client.
+    /// Opens a local port that refuses every client, and points the command's Docker and Kubernetes
+    /// clients to it. Also redirects its Redis clients. `server` serves the built-in tools, and its
+    /// directory holds the files that this writes.
     pub(super) async fn set_up(command: &mut Command, server: &ToolServer) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         let installed = installed_tools();
 
-        // Each of these variables names a file, which we write into the server's directory.
+        // Each of these variables names a file, which we write into the server's directory under
+        // the name of the variable. Bash runs the file in `BASH_ENV` before each script.
         let files =
             [("KUBECONFIG", kubeconfig(address)), ("BASH_ENV", redis_client_functions(&installed))];
         for (variable, content) in files {
@@ -97,30 +99,36 @@ impl BlockIsolation {
         self.has_refused.load(Ordering::Relaxed)
     }
 
-    /// Starts the command. If this process is allowed to mount, the command sees `program` at the
-    /// path of each installed tool, and cannot write to the `protected` folders.
+    /// Starts the command. If this process is allowed to mount, the command finds `tool_executable`
+    /// at the path of each installed tool, so that even `/usr/bin/kubectl` is the built-in tool. It
+    /// then also cannot write to the `read_only_folders`, which hold the data of the user's own
+    /// Redis.
     pub(super) fn spawn(
         &self,
         command: &mut Command,
-        program: &Path,
-        protected: &[PathBuf],
+        tool_executable: &Path,
+        read_only_folders: &[PathBuf],
     ) -> io::Result<Child> {
         let runtime = tokio::runtime::Handle::current();
 
         // A mount namespace belongs to one thread and its children, so use a new thread.
-        let joined = std::thread::scope(|scope| {
+        let thread_result = std::thread::scope(|scope| {
             let thread = scope.spawn(|| -> io::Result<Child> {
+                // Tokio can start a child only on a thread that has entered its runtime.
                 let _runtime_guard = runtime.enter();
-                isolate_mounts(&self.files_to_hide(), program, protected)?;
+                isolate_mounts(&self.files_to_hide(), tool_executable, read_only_folders)?;
                 command.spawn()
             });
             thread.join()
         });
-        joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        thread_result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    /// Returns the files that the installed tools resolve to. A file that also serves other
-    /// commands, such as `busybox` or `snap`, is left out.
+    /// Returns the files that the installed tools resolve to, if they still have the name of a
+    /// tool.
+    ///
+    /// For example, `/snap/bin/kubectl` is a link to `snap`. A file such as `snap` or `busybox`
+    /// serves other commands too, and hiding it would break them.
     fn files_to_hide(&self) -> BTreeSet<PathBuf> {
         self.installed
             .iter()
@@ -165,8 +173,9 @@ fn installed_tools() -> Vec<InstalledTool> {
 /// Returns bash functions that redirect each installed Redis client to the built-in tool, whether
 /// it is called by name or by path.
 ///
-/// These clients take no address from a variable. The functions work without a mount, and with any
-/// PATH.
+/// Unlike `kubectl`, a client such as `redis-cli` cannot be redirected by an environment variable.
+/// Bash allows a path as the name of a function, so a function named `/usr/bin/redis-cli` catches
+/// that call. The functions work without a mount, and with any PATH.
 fn redis_client_functions(installed: &[InstalledTool]) -> String {
     let mut functions = BTreeSet::new();
     for client in installed.iter().filter(|installed| installed.tool == BuiltInTool::RedisClient) {
@@ -187,19 +196,20 @@ fn needs_no_quotes(word: &str) -> bool {
     word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-@+".contains(letter))
 }
 
-/// Mounts `program` over each of the `files` and makes the `protected` folders read-only, for this
-/// thread only. Does nothing if this process is not allowed to mount.
+/// Mounts `tool_executable` over each of the `files_to_hide` and protects the `read_only_folders`,
+/// for this thread only. Does nothing if this process is not allowed to mount.
 #[cfg(target_os = "linux")]
 fn isolate_mounts(
-    files: &BTreeSet<PathBuf>,
-    program: &Path,
-    protected: &[PathBuf],
+    files_to_hide: &BTreeSet<PathBuf>,
+    tool_executable: &Path,
+    read_only_folders: &[PathBuf],
 ) -> io::Result<()> {
     use nix::{
         mount::{MsFlags, mount},
         sched::{CloneFlags, unshare},
         sys::statvfs::statvfs,
     };
+    // `mount` is generic over its optional arguments, so a plain `None` would have no type.
     const NONE: Option<&str> = None;
 
     // Without `MS_SLAVE`, our mounts could propagate to the rest of the machine.
@@ -210,27 +220,29 @@ fn isolate_mounts(
         return Ok(());
     }
 
-    for file in files {
-        mount(Some(program), file, NONE, MsFlags::MS_BIND, NONE)?;
+    for file in files_to_hide {
+        mount(Some(tool_executable), file, NONE, MsFlags::MS_BIND, NONE)?;
     }
 
-    for folder in protected.iter().filter(|folder| folder.is_dir()) {
+    for folder in read_only_folders.iter().filter(|folder| folder.is_dir()) {
+        // Only a mount can be made read-only, so first mount the folder onto itself.
         mount(Some(folder), folder, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
 
         // In a user namespace, a remount must keep these flags.
-        let current = MsFlags::from_bits_truncate(statvfs(folder)?.flags().bits());
-        let kept = current & (MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
+        let current_flags = MsFlags::from_bits_truncate(statvfs(folder)?.flags().bits());
+        let kept_flags =
+            current_flags & (MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
         let read_only = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
-        mount(NONE, folder, NONE, kept | read_only, NONE)?;
+        mount(NONE, folder, NONE, kept_flags | read_only, NONE)?;
     }
     Ok(())
 }
 
 #[cfg(not(target_os = "linux"))]
 fn isolate_mounts(
-    _files: &BTreeSet<PathBuf>,
-    _program: &Path,
-    _protected: &[PathBuf],
+    _files_to_hide: &BTreeSet<PathBuf>,
+    _tool_executable: &Path,
+    _read_only_folders: &[PathBuf],
 ) -> io::Result<()> {
     Ok(())
 }
@@ -243,7 +255,10 @@ async fn refuse_all(listener: TcpListener, has_refused: Arc<AtomicBool>) {
         has_refused.store(true, Ordering::Relaxed);
         match accepted {
             Ok((stream, _)) => connections.spawn(answer_forbidden(stream)),
-            Err(error) => return tracing::warn!(%error, "a client of a procedure was not accepted"),
+            Err(error) => {
+                tracing::warn!(%error, "a client of a procedure was not accepted");
+                return;
+            }
         };
     }
 }
@@ -255,5 +270,7 @@ async fn answer_forbidden(mut stream: TcpStream) -> io::Result<u64> {
         .write_all(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
         .await?;
     stream.shutdown().await?;
+    // Read the request to its end. Closing a socket with unread data resets the connection, and
+    // the client could then miss the answer.
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
 }

@@ -103,7 +103,8 @@ fn utf8_variables() -> BTreeMap<String, String> {
     variables
 }
 
-/// Acts on each frame from the harness until the exit code arrives, and returns that code.
+/// Acts on each frame from the harness until the exit code arrives, and returns that code. A frame
+/// is one message: a head with its tag and length, and then its content.
 fn handle_frames(stream: &mut UnixStream) -> Result<u8, String> {
     loop {
         let mut head = [0; HEAD_LENGTH];
@@ -115,14 +116,17 @@ fn handle_frames(stream: &mut UnixStream) -> Result<u8, String> {
         let handled = match tag {
             FrameTag::Out => io::stdout().write_all(&content).and_then(|()| io::stdout().flush()),
             FrameTag::Err => io::stderr().write_all(&content),
+            // The call reads standard input, as `kubectl apply -f -` does.
             FrameTag::WantInput => stream.try_clone().map(send_input_in_background),
             FrameTag::Exit => {
                 return content.first().copied().ok_or_else(|| INVALID_FRAME.to_owned());
             }
+            // Input only travels from us to the harness.
             FrameTag::Input => return Err(INVALID_FRAME.to_owned()),
         };
         match handled {
             Ok(()) => {}
+            // The reader of our output has gone, as in `kubectl logs redis-0 | head -1`.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(CLOSED_PIPE),
             Err(error) => return Err(connection_lost(error)),
         }
@@ -136,8 +140,9 @@ fn connection_lost(error: impl Into<io::Error>) -> String {
 
 /// Returns the path of the harness's socket.
 ///
-/// The socket near the program takes precedence over the environment variable. A user's terminal
-/// thus needs no variable, and one left over from another target cannot redirect the call.
+/// The socket near the program takes precedence over the environment variable. After
+/// `verify --keep`, a user can thus call `DIR/bin/kubectl` without setting the variable. And if the
+/// variable still names the socket of another scenario, the call does not go there by mistake.
 fn find_socket() -> Option<PathBuf> {
     socket_near_program().or_else(|| env::var_os(SOCKET_VARIABLE).map(PathBuf::from))
 }

@@ -1,8 +1,9 @@
 //! Runs one shell block of a runbook (a Markdown document for operators) under bash, and collects
 //! its output.
 //!
-//! The built-in tools come first on the block's PATH. They replace `kubectl`, `docker` and others,
-//! and act on the target: the environment in which the scenario's pods run.
+//! The *built-in tools* come first on the block's PATH. They replace `kubectl`, `docker` and
+//! others, and act on the *target*: the environment in which the scenario's pods run. Each tool is
+//! a link to one program, which passes its call over a socket to a `ToolServer` in this process.
 
 use super::{
     blocks::Block,
@@ -114,7 +115,7 @@ pub struct RunbookOutput {
     pub took: Duration,
     /// The calls of built-in tools such as `kubectl`, in the order in which they finished.
     pub calls: Vec<KubectlCall>,
-    /// One sentence for each edit made to the block before it ran.
+    /// One sentence for each change that was made to the block's text before it ran.
     pub edits: Vec<String>,
     /// Set if a real Docker or Kubernetes client tried to connect and was refused.
     refusal: Option<Trouble>,
@@ -226,9 +227,11 @@ impl Runbook {
             .map_err(setup_error)?;
         let failed_line_file = server.file("failed-line");
 
-        let started = Instant::now();
+        let started_at = Instant::now();
         let mut command = bash_command(&bash, block, env, &server);
         command.env(FAILED_LINE_VARIABLE, &failed_line_file).current_dir(directory);
+        // Isolation keeps real Docker and Kubernetes clients away from the user's own containers
+        // and cluster. It is left out if the user has asked for the programs of this machine.
         let isolation = if self.scope.is_on_this_machine {
             None
         } else {
@@ -241,17 +244,21 @@ impl Runbook {
         let stdout = child.stdout.take().map(|stream| capture(&mut readers, stream));
         let stderr = child.stderr.take().map(|stream| capture(&mut readers, stream));
         let ended = wait_or_kill(&mut child, &processes, limit).await.map_err(shell_error)?;
+        // Dropping the group kills what the block has left in the background. Such a process would
+        // otherwise keep the output streams open.
         drop(processes);
         wait_for_remaining_output(&mut readers).await;
 
+        // The file may name a line even if the block has succeeded, as after `set +e`.
         let last_failed_line = read_line_number(&failed_line_file).await;
+        let failed_line = if ended == Ended::Code(0) { None } else { last_failed_line };
         let was_refused = isolation.as_ref().is_some_and(BlockIsolation::has_refused);
         Ok(RunbookOutput {
             ended,
             stdout: captured_text(stdout),
             stderr: captured_text(stderr),
-            failed_line: if ended == Ended::Code(0) { None } else { last_failed_line },
-            took: started.elapsed(),
+            failed_line,
+            took: started_at.elapsed(),
             calls: server.calls(),
             edits: block.edits.clone(),
             refusal: was_refused.then(|| Trouble::Broken(REAL_CLIENT_MESSAGE.into())),
@@ -303,7 +310,9 @@ fn bash_command(
 /// Markdown file. A trap on the line before the block records the number of a line that fails.
 fn script(block: &Block) -> String {
     let trap = format!("trap 'echo \"$LINENO\" > \"${FAILED_LINE_VARIABLE}\"' ERR");
-    let lines_before_trap = usize::try_from(block.place.line).unwrap_or(1).saturating_sub(2);
+    // If the block starts at line 10, the trap is on line 9, after 8 empty lines.
+    let first_line = usize::try_from(block.place.line).unwrap_or(1);
+    let lines_before_trap = first_line.saturating_sub(2);
     format!("{}{trap}\n{}", "\n".repeat(lines_before_trap), block.text)
 }
 
@@ -323,7 +332,8 @@ fn path_starting_with(bin: &Path) -> OsString {
     path
 }
 
-/// The process group of a block. Dropping it kills the processes.
+/// The process group of a block. Dropping it kills the processes. It holds `None` if the shell has
+/// no process id any more, and then does nothing.
 struct BlockProcesses(Option<Pid>);
 
 impl BlockProcesses {

@@ -108,25 +108,26 @@ pub(super) struct ToolServer {
 }
 
 impl ToolServer {
-    /// Starts to listen in a new directory under `parent_dir`, whose name starts with `name`. Its
-    /// subdirectory `bin` has a link to `program` for each tool.
+    /// Starts to listen in a new directory under `parent_dir`, such as `runbook-1` for the prefix
+    /// `runbook`. Its subdirectory `bin` has a link to `program` for each tool.
     pub(super) async fn start(
         target: Arc<dyn Target>,
         parent_dir: &Path,
-        name: &str,
+        name_prefix: &str,
         program: &Path,
         scope: ToolScope,
     ) -> io::Result<Self> {
         let mut tools = BuiltInTool::all();
+        // If the user has asked for the programs of this machine, only `kubectl` is replaced.
         if scope.is_on_this_machine {
             tools.retain(|(_, tool)| *tool == BuiltInTool::Kubectl);
         }
 
         let parent_dir = parent_dir.to_owned();
-        let name = name.to_owned();
+        let name_prefix = name_prefix.to_owned();
         let program = program.to_owned();
         let preparation = tokio::task::spawn_blocking(move || {
-            prepare_directory(&parent_dir, &name, &program, &tools)
+            prepare_directory(&parent_dir, &name_prefix, &program, &tools)
         });
         let (directory, listener) = preparation.await.map_err(io::Error::other)??;
         let listener = UnixListener::from_std(listener)?;
@@ -161,7 +162,7 @@ impl Drop for ToolServer {
 /// Creates a server's directory with its links and its socket. Leaves nothing behind on failure.
 fn prepare_directory(
     parent_dir: &Path,
-    name: &str,
+    name_prefix: &str,
     program: &Path,
     tools: &[(String, BuiltInTool)],
 ) -> io::Result<(PathBuf, net::UnixListener)> {
@@ -169,7 +170,7 @@ fn prepare_directory(
     // PATH, against the wrong cluster.
     fs::metadata(program)?;
 
-    let directory = create_private_directory(parent_dir, name)?;
+    let directory = create_private_directory(parent_dir, name_prefix)?;
     match link_tools(&directory, program, tools).and_then(|()| bind_socket(&directory)) {
         Ok(listener) => Ok((directory, listener)),
         Err(error) => {
@@ -179,14 +180,15 @@ fn prepare_directory(
     }
 }
 
-/// Creates `NAME-NUMBER` with the first free number. Only the current user may enter it.
-fn create_private_directory(parent_dir: &Path, name: &str) -> io::Result<PathBuf> {
+/// Creates the directory `PREFIX-NUMBER` with the first free number. Only the current user may
+/// enter it.
+fn create_private_directory(parent_dir: &Path, name_prefix: &str) -> io::Result<PathBuf> {
     fs::create_dir_all(parent_dir)?;
     let parent_dir = parent_dir.canonicalize()?;
 
     let mut number = 1_u32;
     loop {
-        let directory = parent_dir.join(format!("{name}-{number}"));
+        let directory = parent_dir.join(format!("{name_prefix}-{number}"));
         match fs::DirBuilder::new().mode(0o700).create(&directory) {
             Ok(()) => return Ok(directory),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
@@ -205,6 +207,8 @@ fn link_tools(directory: &Path, program: &Path, tools: &[(String, BuiltInTool)])
 }
 
 fn bind_socket(directory: &Path) -> io::Result<net::UnixListener> {
+    // The path of a socket has a length limit. The short one may lead through the open directory,
+    // so that must stay open until the socket is bound.
     let (path, _open_directory) = short_path(&directory.join(SOCKET_FILE))?;
     let listener = net::UnixListener::bind(path)?;
     listener.set_nonblocking(true)?;
@@ -229,6 +233,7 @@ async fn listen(
                 }
                 Err(error) => tracing::warn!(%error, "a call of kubectl was not accepted"),
             },
+            // Remove finished tasks from the set, and log those that have panicked.
             Some(joined) = tasks.join_next() => if let Err(error) = joined {
                 tracing::error!(%error, "a call of kubectl broke off");
             },
@@ -247,7 +252,7 @@ async fn serve(
     let mut reader = BufReader::new(reader);
     let Some(header) = read_header(&mut reader).await else { return };
 
-    let started = Instant::now();
+    let started_at = Instant::now();
     let (output_sender, output_receiver) = mpsc::channel(OUTPUT_QUEUE_LENGTH);
     let (input_sender, input_receiver) = mpsc::channel(INPUT_QUEUE_LENGTH);
     let call = ToolCall {
@@ -262,7 +267,8 @@ async fn serve(
         scope,
     };
 
-    // Run the verb and send its output. `finished` is `None` if the caller disconnects first.
+    // Three things run at once: the verb, the sending of its output, and the receiving of its
+    // input. The last of these ends if the caller disconnects, which cancels the other two.
     let mut stderr = BoundedOutput::default();
     let verb = run_verb(call, &header.program, &header.argv);
     let output = send_output(output_receiver, writer, &mut stderr);
@@ -272,36 +278,50 @@ async fn serve(
         }
         () = receive_input(reader, input_sender) => None,
     };
+    let took = started_at.elapsed();
 
-    let mut record = KubectlCall {
-        program: header.program,
-        argv: header.argv,
-        code: None,
-        took: started.elapsed(),
-        stderr: String::new(),
-        trouble: None,
-        applied: Applied::default(),
-        container_effects: ContainerEffects::default(),
-    };
     let Some((outcome, mut writer)) = finished else {
-        record.stderr = stderr.text();
-        add_call(&calls, record);
+        add_call(&calls, abandoned_call(header.program, header.argv, took, &stderr));
         return;
     };
 
     let (message, code) = message_and_exit_code(&outcome.result);
     stderr.write(message.as_bytes());
-    record.code = Some(code);
-    record.stderr = stderr.text();
-    record.trouble = outcome.result.err().and_then(into_trouble);
-    record.applied = outcome.applied;
-    record.container_effects = outcome.container_effects;
+    let record = KubectlCall {
+        program: header.program,
+        argv: header.argv,
+        code: Some(code),
+        took,
+        stderr: stderr.text(),
+        trouble: outcome.result.err().and_then(into_trouble),
+        applied: outcome.applied,
+        container_effects: outcome.container_effects,
+    };
 
     // Record the call first. The block can end as soon as the caller has the exit code, and the
     // calls are read then.
     add_call(&calls, record);
     if let Err(error) = send_exit(&mut writer, &message, code).await {
         tracing::debug!(%error, "kubectl ended before it had its exit code");
+    }
+}
+
+/// Returns the record of a call whose caller disconnected before it finished.
+fn abandoned_call(
+    program: String,
+    argv: Vec<String>,
+    took: Duration,
+    stderr: &BoundedOutput,
+) -> KubectlCall {
+    KubectlCall {
+        program,
+        argv,
+        code: None,
+        took,
+        stderr: stderr.text(),
+        trouble: None,
+        applied: Applied::default(),
+        container_effects: ContainerEffects::default(),
     }
 }
 
@@ -349,7 +369,8 @@ fn message_and_exit_code(result: &Result<(), CallError>) -> (String, u8) {
     }
 }
 
-/// Returns `None` for an error that counts as the runbook's own failure.
+/// Returns the trouble that an error stands for, if the runbook is not to blame for it. Returns
+/// `None` for the runbook's own failure, such as naming a pod that does not exist.
 fn into_trouble(error: CallError) -> Option<Trouble> {
     match error {
         CallError::Unsupported { what: verb_or_flag, .. } => {

@@ -1,9 +1,10 @@
 //! The user's choice of what to test and where: systems or paths, values, guarantees and the
 //! target.
 //!
-//! A system is a named deployment with its own guarantees, which are Gherkin Rules. The target is
-//! where the manifests run, such as this machine or a cluster. A subject is one deployment under
-//! test.
+//! The user names either a path to manifests, or a *system*: a named deployment that is built in or
+//! is defined in the config file. A system has its own *guarantees*, which are Gherkin Rules. The
+//! *target* is where the manifests run, such as this machine or a cluster. A *subject* is one
+//! deployment under test.
 //!
 //! This module does not parse the command line. It validates a [`Selection`], turns it into the
 //! subjects that run, and turns it back into arguments, so that a run can be repeated.
@@ -37,14 +38,15 @@ pub(crate) use subjects::{Subjects, manifest_problem};
 /// The systems or paths to test, with the options for reading and running them.
 #[derive(Clone, Debug)]
 pub(crate) struct Selection {
-    /// The names of systems, and paths to manifests.
+    /// The positional arguments. Each is the name of a system or a path to manifests.
     pub(crate) names: Vec<String>,
     /// `--manifests`: replaces the manifests of the system. Several paths form one deployment.
     pub(crate) manifests: Vec<PathBuf>,
     /// Whether the names come from the config file. A path that belongs to a system is then read
     /// with the settings of that system.
     pub(crate) names_come_from_config: bool,
-    /// Whether all paths among the names are applied together, even if they do not need each other.
+    /// Whether all paths in `names` are applied together as one deployment. Otherwise only paths
+    /// that need each other are applied together.
     pub(crate) is_one_deployment: bool,
     /// `--with`: further manifests that supply objects which the tested ones lack.
     pub(crate) with: Vec<PathBuf>,
@@ -52,6 +54,7 @@ pub(crate) struct Selection {
     pub(crate) guarantees: Vec<String>,
     /// `--values`: the values files for Helm.
     pub(crate) values: Vec<PathBuf>,
+    /// The flags for Helm charts, other than `--values`.
     pub(crate) charts: ChartSettings,
     /// Limits what the manifests may use outside their repository, and holds the folder that
     /// relative paths start from.
@@ -62,18 +65,24 @@ pub(crate) struct Selection {
     pub(crate) is_local: bool,
     /// The value of `--jobs`.
     pub(crate) jobs: Option<u16>,
-    /// The folder of `--evidence`.
+    /// `--evidence`: the folder in which the run stores its records.
     pub(crate) evidence: PathBuf,
     /// `--from`: the manifests that run before an upgrade.
     pub(crate) old_manifests: Option<OldManifests>,
+    /// Whether manifests that do not build are left with their error, or are loaded from a repaired
+    /// copy.
     pub(crate) on_build_error: OnBuildError,
-    /// The workloads of `--run-applications`. An empty list means all, and `None` means none.
+    /// `--run-applications`: the workloads that may start beside Redis.
+    ///
+    /// - `None`: the flag is not given, and no application starts.
+    /// - An empty list: the flag has no value, and all applications start.
+    /// - Any other list: the names in `--run-applications=worker,database`.
     pub(crate) applications: Option<Vec<String>>,
 }
 
 impl Selection {
-    /// Returns the existing manifests that the command line names: files, folders and standard
-    /// input.
+    /// Returns the paths that exist among the names, `--manifests` and `--from`: files, folders and
+    /// standard input.
     pub(crate) fn manifests(&self) -> impl Iterator<Item = PathBuf> {
         let mut paths: Vec<PathBuf> = self.names.iter().map(PathBuf::from).collect();
         paths.extend_from_slice(&self.manifests);
@@ -116,10 +125,11 @@ impl Selection {
         }
     }
 
-    /// Returns this selection for a run in `copy`, one of two copies of the folder `original`.
+    /// Returns this selection for a run in `copy`. The command `gate` compares two versions of the
+    /// user's folder `original`, and has a copy of each: `copy` and `other_copy`.
     ///
-    /// A file of `--with` or `--values` that exists only in `other_copy` is left out. A file that
-    /// exists in neither copy is read from `original`.
+    /// A file of `--with` or `--values` that exists only in `other_copy` is left out, as when the
+    /// change adds that file. A file that exists in neither copy is read from `original`.
     pub(crate) fn for_copy(&self, copy: &Path, other_copy: &Path, original: &Path) -> Self {
         let locate = |path: &PathBuf| locate_for_copy(path, copy, other_copy, original);
         Self {
@@ -130,8 +140,9 @@ impl Selection {
         }
     }
 
-    /// Returns this selection without `--manifests` and `--guarantee`. Those flags apply to a
-    /// system, and not to the events (disruptions such as a deleted pod) that run on a plain path.
+    /// Returns this selection without `--manifests` and `--guarantee`, for testing a deployment by
+    /// its path. A path is tested with *events*, which are disruptions such as a deleted pod. The
+    /// two flags apply only to a system.
     pub(crate) fn for_path_events(&self) -> Self {
         Self { manifests: Vec::new(), guarantees: Vec::new(), ..self.clone() }
     }
@@ -141,7 +152,7 @@ impl Selection {
         self.manifests.last().map(PathBuf::as_path)
     }
 
-    /// Returns the files of `--with` and `--values`, which may belong to any manifest set.
+    /// Returns the files of `--with` and `--values`. All manifests of the run share them.
     pub(crate) fn shared_files(&self) -> impl Iterator<Item = &PathBuf> {
         self.with.iter().chain(&self.values)
     }
@@ -161,17 +172,21 @@ impl Selection {
 
     /// Returns the request of `--run-applications`, or `None` without that flag.
     pub(crate) fn run_applications(&self) -> Option<RunApplications> {
-        self.applications.clone().map(|names| RunApplications { names, only_named: !self.is_local })
+        // On any target but the local one, pods can reach the network. There, only the workloads
+        // that the user has named may start.
+        let only_named = !self.is_local;
+        self.applications.clone().map(|names| RunApplications { names, only_named })
     }
 
-    /// Returns the arguments, other than the names, with which `verify` reaches the same verdict.
+    /// Returns the arguments, other than the names, with which the command `verify` reaches the
+    /// same verdict. Secrets are included as they are.
     pub(crate) fn verify_arguments(&self, config: Option<&Path>) -> Vec<String> {
         let redact_secrets = false;
         self.verify_arguments_with(config, redact_secrets)
     }
 
-    /// Returns the arguments of [`Self::verify_arguments`]. Set `redact_secrets` if they will be
-    /// shown.
+    /// Like [`Self::verify_arguments`], but can redact secrets. Set `redact_secrets` if the
+    /// arguments will be shown.
     pub(crate) fn verify_arguments_with(
         &self,
         config: Option<&Path>,
@@ -191,8 +206,8 @@ impl Selection {
         self.guarantees.iter().flat_map(|id| ["--guarantee".to_owned(), id.clone()]).collect()
     }
 
-    /// Returns the arguments, other than the systems, that a command to repeat the run needs.
-    /// Secrets are redacted.
+    /// Returns the arguments for a command that repeats the run and is shown to the user. Unlike
+    /// [`Self::verify_arguments`], it leaves out `--guarantee` and `--jobs`, and redacts secrets.
     pub(crate) fn rerun_arguments(&self, config: Option<&Path>) -> Vec<String> {
         let mut arguments = self.path_and_target_arguments(config);
         let redact_secrets = true;
@@ -228,8 +243,9 @@ impl Selection {
         arguments
     }
 
-    /// Fails if applications that the user did not name would start on a target from which they can
-    /// reach the network.
+    /// Refuses `--run-applications` without a list of workloads, unless the target is the local
+    /// one. Elsewhere pods can reach the network, so an application that the user did not name
+    /// could contact its real services.
     pub(crate) fn check_applications(&self) -> Result<(), CommandError> {
         let runs_all_applications = self.applications.as_ref().is_some_and(Vec::is_empty);
         if self.is_local || !runs_all_applications {
@@ -286,8 +302,8 @@ impl Selection {
 
     /// Fails unless the name is an existing path, a remote chart or one of the `systems`.
     fn check_name(&self, name: &str, systems: &[&str]) -> Result<(), CommandError> {
-        let exists = !is_missing(Path::new(name), self.trust.root());
-        if exists || self.is_chart(name) || systems.contains(&name) {
+        let may_exist = !is_missing(Path::new(name), self.trust.root());
+        if may_exist || self.is_chart(name) || systems.contains(&name) {
             return Ok(());
         }
 

@@ -1,8 +1,15 @@
-//! Turns the names of a [`Selection`] into subjects: the deployments that a run tests.
+//! Turns the names of a [`Selection`] into *subjects*: the deployments that a run tests.
 //!
-//! A system is a named deployment with its own Gherkin features, and its name gives one subject. A
-//! path gives one subject for each deployment of Redis that is found in it. These subjects get the
-//! generic features, which apply to any manifests. A remark is a note for the reader of the report.
+//! Each name is that of a system or a path:
+//!
+//! - A *system* is a named deployment with its own Gherkin features. It is either built into this
+//!   tool, or is one of the user's *own* systems in the config file. It gives one subject.
+//! - A path gives one subject for each deployment of Redis that is found in it. These subjects get
+//!   the generic features, which apply to any manifests.
+//!
+//! The type [`System`] serves for both. It holds a name, the parsed feature files (`documents`),
+//! the folder with the manifests (`tree`), and the part of that folder that is applied
+//! (`manifests`).
 
 use super::{
     Selection,
@@ -32,9 +39,11 @@ use std::{
 #[derive(Default)]
 pub(crate) struct Subjects {
     pub(crate) all: Vec<Arc<Subject>>,
-    /// For each subject's name, the overlays that are skipped because they give the same Redis.
+    /// For each subject's name, the Kustomize overlays that are not tested, because they give the
+    /// same Redis as that subject.
     pub(crate) equivalent_overlays: BTreeMap<String, Vec<DeploymentCandidate>>,
-    /// Remarks on the manifests that were skipped, with the reasons. See [`Inventory`].
+    /// Notes for the report on the manifests that were skipped, with the reasons. See
+    /// [`Inventory`].
     pub(crate) remarks: Vec<String>,
     /// For each path without a Redis, a description of the manifests that were searched.
     pub(crate) without_redis: Vec<String>,
@@ -43,7 +52,8 @@ pub(crate) struct Subjects {
 /// The system that a name resolves to. A path also resolves to a system, with the generic features.
 struct SystemWithRemarks {
     system: System,
-    /// Remarks on features and manifests that the user may expect to run, but that do not.
+    /// Notes for the report on features and manifests that the user may expect to run, but that do
+    /// not.
     remarks: Vec<String>,
 }
 
@@ -56,7 +66,7 @@ pub(crate) fn manifest_problem(error: ManifestError) -> CommandError {
     }
 }
 
-/// Refuses an exemption of a guarantee that the system does not have.
+/// Fails if the config file exempts the system from a guarantee that the system does not have.
 fn check_exemptions(system: &System, config: &Config) -> Result<(), CommandError> {
     let ids: Vec<&str> = system
         .documents
@@ -98,8 +108,10 @@ impl Selection {
             .collect()
     }
 
-    /// Returns the subjects of the named systems, followed by those of the paths. Outside a
-    /// checkout, the built-in features and manifests are extracted into `scratch_dir`.
+    /// Returns the subjects of the named systems, followed by those of the paths.
+    ///
+    /// The built-in features and manifests are extracted into `scratch_dir`, unless the current
+    /// folder is a checkout of this tool, which has them already.
     ///
     /// # Errors
     /// A problem with a name, a feature or a folder.
@@ -118,6 +130,8 @@ impl Selection {
             }
         }
 
+        // So far `subjects` has only the named systems. Paths are repaired while `add_paths` loads
+        // them.
         if self.on_build_error == OnBuildError::RepairCopy {
             for subject in &subjects.all {
                 self.load_with_repairs(subject).await;
@@ -128,7 +142,8 @@ impl Selection {
         Ok(subjects)
     }
 
-    /// Loads a system's manifests, from a repaired copy if they do not build.
+    /// Loads a system's manifests into the subject's cache. If they fail to build with an error
+    /// that has a known repair, loads a repaired copy instead.
     async fn load_with_repairs(&self, subject: &Subject) {
         let options = &subject.options;
         let deployment =
@@ -136,6 +151,7 @@ impl Selection {
         let loaded = deployment.repaired(self.on_build_error, options).await.loaded;
 
         subject.cache_loaded(&subject.system.manifests, loaded).await;
+        // Faults that show only when the deployment starts may be repaired in a copy too.
         subject.starts.allow_repairs();
     }
 
@@ -152,14 +168,18 @@ impl Selection {
 
         let mut plain_paths = Vec::new();
         for System { manifests: path, .. } in path_systems {
-            let Some(configured) = self.system_at(&path, config) else {
+            let Some(system_selection) = self.system_at(&path, config) else {
                 plain_paths.push(path);
                 continue;
             };
 
-            // The path belongs to a system of the config file, so use that system's settings.
-            let selection = Self { is_one_deployment: true, ..configured.for_path_events() };
-            selection.add_deployments(&configured.manifests, &documents, config, subjects).await?;
+            // The config file lists this path for a system, together with more settings, such as a
+            // values file or a second Compose file. The path alone would give other objects, so
+            // load all of that system's paths with its settings.
+            let selection = Self { is_one_deployment: true, ..system_selection.for_path_events() };
+            selection
+                .add_deployments(&system_selection.manifests, &documents, config, subjects)
+                .await?;
         }
         self.add_deployments(&plain_paths, &documents, config, subjects).await
     }
@@ -203,6 +223,7 @@ impl Selection {
             let subject = self.subject_with_variants(system, config, parts);
 
             self.load_old_manifests(&subject, options).await;
+            // The inventory has rendered the manifests, so the subject need not do that again.
             subject.cache_loaded(candidate.path(), loaded).await;
 
             subjects.all.push(subject);
@@ -214,7 +235,9 @@ impl Selection {
         Ok(())
     }
 
-    /// Gives the subject the manifests of `--from`, if that path holds exactly one deployment.
+    /// Loads the manifests of `--from` into the subject's cache, if that path holds exactly one
+    /// deployment. Otherwise, and after an error, the subject renders the path itself when it needs
+    /// it.
     async fn load_old_manifests(&self, subject: &Subject, options: &LoadOptions) {
         let Some(old) = &self.old_manifests else { return };
         let Ok(inventory) = Inventory::discover(std::slice::from_ref(&old.path), options).await
@@ -222,7 +245,9 @@ impl Selection {
             return;
         };
 
-        if let Ok([deployment]) = <[DiscoveredDeployment; 1]>::try_from(inventory.deployments) {
+        let mut deployments = inventory.deployments;
+        if deployments.len() == 1 {
+            let deployment = deployments.remove(0);
             subject.cache_loaded(&old.path, deployment.loaded).await;
         }
     }
@@ -238,6 +263,7 @@ impl Selection {
         Ok(resolved.map(|resolved| self.system_subject(resolved, config)))
     }
 
+    /// Creates the subject of a resolved name, and passes its remarks on to the report.
     fn system_subject(&self, resolved: SystemWithRemarks, config: &Config) -> Arc<Subject> {
         let subject = self.subject_with_variants(resolved.system, config, SubjectParts::default());
         for remark in resolved.remarks {
@@ -247,7 +273,7 @@ impl Selection {
     }
 
     /// Creates the subject of a system, with the settings and variants that the config file has for
-    /// it.
+    /// it. A *variant* is the same system with other settings, such as other Helm values.
     fn subject_with_variants(
         &self,
         system: System,
@@ -256,7 +282,7 @@ impl Selection {
     ) -> Arc<Subject> {
         let variants = self
             .variants(&system.name, config)
-            .map(|(name, variant)| (name.clone(), variant.variant_subject(&system, config)))
+            .map(|(name, selection)| (name.clone(), selection.variant_subject(&system, config)))
             .collect();
 
         let selection = self.for_system(&system.name, config);
@@ -265,6 +291,8 @@ impl Selection {
 
     /// Creates the subject for the variant of `system` that this selection describes.
     fn variant_subject(&self, system: &System, config: &Config) -> Arc<Subject> {
+        // A variant without manifests of its own inherits the system's folder, `system.tree`. It
+        // must then apply the same part of that folder as the system does.
         let manifests = match self.manifests_given() {
             Some(path) if path != system.tree.as_path() => path.to_owned(),
             _ => system.manifests.clone(),
@@ -282,8 +310,10 @@ impl Selection {
         )
     }
 
+    /// Creates a subject with the options of this selection as they are.
     fn new_subject(&self, system: System, config: &Config, parts: SubjectParts) -> Arc<Subject> {
-        // A single path is not passed on, because a built-in system may apply only a part of it.
+        // `paths` is only for a system of several files. For a single path the subject uses
+        // `system.manifests`, which for a built-in system may be just one overlay below that path.
         let paths = if self.manifests.len() > 1 { self.manifests.clone() } else { Vec::new() };
 
         Subject::configured(
@@ -331,6 +361,7 @@ impl Selection {
         names: &[String],
         systems: impl Iterator<Item = &'s System>,
     ) -> Result<(), CommandError> {
+        // Each id is listed once, in the order of the features.
         let mut seen = BTreeSet::new();
         let ids: Vec<&str> = systems
             .flat_map(|system| &system.documents)
@@ -368,6 +399,7 @@ impl Selection {
     ) -> Result<SystemWithRemarks, CommandError> {
         let features = Document::read_all_with_remarks(&paths.features, self.trust.root());
         let (documents, mut remarks) = features.map_err(|error| match error {
+            // A line that was meant as a step would not run. The user has to fix the feature file.
             lost_step @ SpecError::LostStep { .. } => CommandError::usage(lost_step),
             other => CommandError::from(anyhow::Error::from(other)),
         })?;
@@ -391,25 +423,28 @@ impl Selection {
         built_ins_dir: &Path,
     ) -> Result<SystemWithRemarks, CommandError> {
         let root = self.trust.root();
-        let configured = self.for_system(name, config);
+        let system_selection = self.for_system(name, config);
 
-        let manifests = configured.manifests_given();
+        let manifests = system_selection.manifests_given();
         let lookup = System::resolve(config.built_ins, name, built_ins_dir, manifests, root);
         let mut system = lookup.map_err(|error| match error {
             unknown @ SystemError::Unknown { .. } => CommandError::usage(unknown),
             other => CommandError::from(anyhow::Error::from(other)),
         })?;
 
-        // `gate` may run the features of the version before a change in place of the built-in ones.
+        // The command `gate` compares a change with its base, the version before it. It may run the
+        // feature files of the base in place of the built-in ones.
         if let Some(features) = config.systems.features_of_base.get(name) {
             let (documents, _) =
                 Document::read_all_with_remarks(features, root).map_err(anyhow::Error::from)?;
             system.documents = documents;
         }
 
+        // In a checkout of this tool, `features/NAME` and `k8s/NAME` are the built-in files.
+        // Anywhere else they are the user's, who may wrongly expect them to be tested.
         let is_built_in = config.built_ins.find(name).is_some();
         let remarks = if is_built_in && !is_checkout(root) {
-            configured.unused_folder_remarks(name, config)
+            system_selection.unused_folder_remarks(name, config)
         } else {
             Vec::new()
         };

@@ -12,9 +12,6 @@
 //! `Fix:` or `Unsafe fix:`. `{1}` stands for the first parameter of the step. A fix that suits only
 //! some deployments has conditions, whose terms are in [`super::traits`]:
 //! `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no earlier fix does.
-//!
-//! A system is a named set of manifests with its own scenarios. A scenario may run a variant of
-//! those manifests instead, such as an overlay.
 
 use crate::{
     manifest::{
@@ -124,8 +121,9 @@ fn join_applicable(candidates: &[ConditionalFix], holds: impl Fn(&str) -> bool) 
 pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) -> Failure {
     let failure = failure.override_fix(world.applicable_fix(&fixes_from_definition(world)));
 
-    // Turn requested corrections into advice. If the failure comes from a step that this step ran,
-    // that is done already, and `corrected_redis` is set.
+    // A step may request corrections, such as `appendonly yes`, which must still be turned into an
+    // edit of the manifests. A failure comes here twice if one step runs another. `corrected_redis`
+    // is set the first time, so that the work is not repeated.
     if let Some(requested) = failure.fix()
         && !requested.corrections.is_empty()
         && requested.corrected_redis.is_none()
@@ -133,10 +131,13 @@ pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) 
         let advice = Box::pin(advise_corrections(world, requested, failure.places().first())).await;
         return match advice {
             Some((fix, place)) => failure.with_advice(Some(fix), place),
+            // No edit is known to be right, so the request is dropped and there is no fix.
             None => failure.with_advice(None, None),
         };
     }
 
+    // The fix in the doc comment is for the step's own check. It would mislead if a rule has found
+    // the cause, or if the scenario did not get as far as that check.
     let has_other_cause = !failure.findings().is_empty()
         || failure.is_blocked()
         || failure.is_due_to(Circumstance::BuildError);
@@ -158,27 +159,31 @@ fn fixes_from_definition(world: &World) -> Vec<ConditionalFix> {
 
 /// Turns the corrections that a step requested into a fix and the location to edit. Returns `None`
 /// if no edit is known to be right.
+///
+/// Two sets of manifests matter here. The base manifests are those that the user asked to test. The
+/// scenario's manifests are the same, or a variant of them, such as an overlay with more replicas.
 async fn advise_corrections(
     world: &World,
     requested: &Fix,
     place: Option<&Place>,
 ) -> Option<(Fix, Option<Place>)> {
-    // Gather the facts about the manifests as the user wrote them.
+    // Gather the facts about the scenario's manifests, without the objects that the run made up.
     let stage = &world.stage;
-    let written_set = stage.written_manifests().ok()?;
-    let roles = Roles::of(&written_set);
+    let scenario_set = stage.written_manifests().ok()?;
+    let roles = Roles::of(&scenario_set);
     let redis = redis_to_correct(world, &roles, requested.corrections.first()?, place)?;
     let usage = stage.usage(stage.applications().ok()?.as_ref(), redis);
-    let index = ObjectIndex::new(&written_set);
+    let index = ObjectIndex::new(&scenario_set);
     let facts = ManifestFacts::new(&index, &roles, redis, &usage);
 
     // If the scenario has scaled a workload, a value that depends on the number of pods is right
-    // only together with the new `replicas`.
-    let system_set = stage.case.subject.manifests().await.ok()?;
-    let edits_system_file = place.is_none_or(|place| has_file_of(&system_set, place));
-    if edits_system_file
+    // only together with the new `replicas`. For example, a quorum of 3 suits the 5 Sentinels that
+    // were tested, but in base manifests with 3 Sentinels it would need every one of them.
+    let base_set = stage.case.subject.manifests().await.ok()?;
+    let edits_base_file = place.is_none_or(|place| has_file_of(&base_set, place));
+    if edits_base_file
         && let Some(value) = requested.corrections.iter().find_map(value_for_pod_count)
-        && let Some(counts) = changed_pod_count(world, &system_set, &facts).await.ok()?
+        && let Some(counts) = changed_pod_count(world, &base_set, &facts).await.ok()?
     {
         let fix = advise_changing_with_replicas(&value, counts)?;
         return Some((fix, None));
@@ -188,7 +193,7 @@ async fn advise_corrections(
     let redactor = stage.evidence().redactor();
     let (mut fix, place) =
         rules::advise_corrections(&facts, requested, place.cloned(), releases, redactor).await?;
-    if edits_system_file && let Some(variant) = &stage.overlay {
+    if edits_base_file && let Some(variant) = &stage.overlay {
         fix.text = format!(
             "{} The variant {variant} shares this file: if only the variant needs the change, make \
              it there.",
@@ -240,7 +245,7 @@ fn value_for_pod_count(correction: &Correction) -> Option<PodCountValue> {
 /// The `replicas` of a Redis or Sentinel workload that the scenario has scaled.
 #[derive(Clone, Copy)]
 struct PodCounts {
-    /// The number in the system's own manifests.
+    /// The number in the base manifests, before the scenario scaled the workload.
     written: u64,
     /// The number that ran in this scenario.
     tested: u64,
@@ -251,7 +256,8 @@ struct PodCounts {
 fn advise_changing_with_replicas(value: &PodCountValue, counts: PodCounts) -> Option<Fix> {
     let PodCounts { written, tested } = counts;
 
-    // A value that needs every pod is harmful at the tested size too.
+    // A value that needs every pod, such as `minAvailable: 3` for 3 pods, is harmful even together
+    // with the new `replicas`.
     if !(1..tested).contains(&value.number?) {
         return None;
     }
@@ -269,18 +275,19 @@ fn advise_changing_with_replicas(value: &PodCountValue, counts: PodCounts) -> Op
 /// procedure has scaled, or `None` if none was scaled.
 async fn changed_pod_count(
     world: &World,
-    system_set: &ManifestSet,
+    base_set: &ManifestSet,
     facts: &ManifestFacts<'_>,
 ) -> StepResult<Option<PodCounts>> {
-    let system_roles = Roles::of(system_set);
+    let base_roles = Roles::of(base_set);
     let tested_servers = peers(facts.roles, facts.redis);
 
-    for server in system_roles.servers() {
+    for server in base_roles.servers() {
         let key = &server.id.workload;
         if !tested_servers.iter().any(|(peer, _)| peer.id.workload == *key) {
             continue;
         }
 
+        // Prefer the live object, because a command such as `kubectl scale` changes no file.
         let workload = match &world.engine.run {
             Some(run) => run.deployment.target.get(key).await?,
             None => facts.objects.get(key).map(|object| object.json.clone()),
@@ -288,7 +295,7 @@ async fn changed_pod_count(
         let replicas = workload.and_then(|workload| workload["spec"]["replicas"].as_u64());
         let (Some(written), Some(tested)) = (server.replicas, replicas) else { continue };
 
-        // A fault may have scaled the workload to 0.
+        // A fault may have stopped the workload by scaling it to 0. That is no size to advise.
         if tested > 0 && tested != written {
             return Ok(Some(PodCounts { written, tested }));
         }
@@ -296,7 +303,8 @@ async fn changed_pod_count(
     Ok(None)
 }
 
-/// Returns the Redis that has the wrong value, preferably the one under test.
+/// Returns the Redis that has the wrong value, since the manifests may hold several. If more than
+/// one fits, the one under test is preferred. `place` is the location that the failure points to.
 fn redis_to_correct<'r>(
     world: &World,
     roles: &'r Roles,
@@ -310,10 +318,12 @@ fn redis_to_correct<'r>(
 
     let preferred = candidates.first().copied();
     match correction {
+        // A setting such as `quorum` is in the configuration of no Redis, so `place` cannot match.
         Correction::Setting { name, .. } if rules::is_sentinel_option(name) => preferred,
         Correction::Setting { name, .. } => {
             candidates.into_iter().find(|redis| Some(&redis.server.place_of_setting(name)) == place)
         }
+        // The object may also be one that is no Redis, such as a PodDisruptionBudget.
         Correction::Field { object, .. } => {
             candidates.into_iter().find(|redis| redis.server.id.workload == *object).or(preferred)
         }
@@ -343,7 +353,8 @@ fn argument_texts(step: &BoundStep) -> Vec<String> {
 
     let mut arguments: Vec<String> = Vec::new();
     for (name, text) in groups {
-        // A string parameter has a group for each kind of quotes: `__0_0` and `__0_1`.
+        // A string parameter has a group for each kind of quotes, named `__0_0` and `__0_1`. Only
+        // one of them has text, so appending the second to the first gives the argument.
         let continues_parameter = name.as_ref().is_some_and(|name| !name.ends_with("_0"));
         match arguments.last_mut() {
             Some(argument) if continues_parameter => argument.push_str(text),

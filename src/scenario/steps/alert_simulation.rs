@@ -48,18 +48,20 @@ pub(super) async fn check_no_alert_fires(
     fix_for: impl Fn(&Rule) -> Option<String>,
 ) -> StepResult {
     let rules = prometheus_rules(stage)?;
-    let fired_alerts =
+    let promtool_output =
         simulate(stage.built_ins(), &rules, simulation, AlertExpectation::Silence(end)).await?;
-    let Some(fired) = fired_alerts else { return Ok(()) };
+    let Some(printed_alerts) = promtool_output else { return Ok(()) };
 
-    let firing_alerts = rules.iter().filter(|rule| rule.is_alert && has_fired(rule, &fired));
-    Failure::all(
-        firing_alerts
-            .map(|alert| Failure::from(AlertMistake::for_false_alarm(alert, fix_for(alert)))),
-    )?;
+    let false_alarms = rules
+        .iter()
+        .filter(|rule| rule.is_alert && has_fired(rule, &printed_alerts))
+        .map(|alert| AlertMistake::for_false_alarm(alert, fix_for(alert)));
+    if let Some(failure) = combine_mistakes(false_alarms) {
+        return Err(failure);
+    }
 
-    // The output of promtool names none of the alerts.
-    Err(Failure::violated(format!("an alert fires: {fired}"))
+    // Some alert has fired, but promtool printed none of the names in `rules`. Quote its output.
+    Err(Failure::violated(format!("an alert fires: {printed_alerts}"))
         .titled("an alert fires when it should not"))
 }
 
@@ -80,13 +82,15 @@ pub(super) async fn check_an_alert_fires(
         return Ok(());
     }
 
-    let longest_allowed_for = limit.saturating_sub(EVALUATION_INTERVAL);
-    let mistakes = explain_silence(&rules, simulation, condition, longest_allowed_for);
+    // An alert waits for the duration in its field `for`, and Prometheus may notice the change one
+    // interval late. Both together must fit into the limit.
+    let max_for_duration = limit.saturating_sub(EVALUATION_INTERVAL);
+    let mistakes = explain_silence(&rules, simulation, condition, max_for_duration);
     let mut failure = combine_mistakes(mistakes).unwrap_or_else(|| {
         Failure::violated(format!("no alert fires, and no metric of these pods shows {condition}"))
     });
     if failure.places().is_empty() {
-        // A new alert belongs beside the others.
+        // No rule is to blame, so an alert is missing. Point to where the user would add it.
         failure = failure.pointing_to(Some(rules[0].place.clone()));
     }
     Err(failure.skipped_if_explained_by(assumption_behind_silence(stage, &rules, simulation)?))
@@ -110,6 +114,8 @@ fn assumption_behind_silence(
         .filter(|rule| rule.is_alert && reads_changed_metric(rule, simulation))
         .collect();
     if !watching_alerts.is_empty() {
+        // An alert reads the right metric, but its labels, such as `job="redis"`, may match no
+        // simulated series. That excuses its silence only if we had to guess the labels.
         let misses_series = watching_alerts
             .iter()
             .flat_map(|alert| &alert.selectors)
@@ -157,8 +163,10 @@ pub(super) fn unknown_labels_assumption(stage: &ScenarioStage) -> StepResult<Opt
     Ok(Some(Assumption::hindering(AssumptionKind::Invented, "labels", text)))
 }
 
-/// Like [`run_promtool`], but simulates the cache's hit rate in percent if a rule expects that.
-/// `built_ins` are the example systems of this program, which define that metric.
+/// Like [`run_promtool`], but first adapts the unit of a cache's hit rate to the rules.
+///
+/// The example systems of this program, `built_ins`, name a metric for the hit rate and give it no
+/// unit. If a rule treats it as a percentage, as in `hit_rate < 70`, it is simulated in percent.
 pub(super) async fn simulate(
     built_ins: BuiltIns,
     rules: &[Rule],

@@ -37,7 +37,8 @@ fn may_restore_later(world: &World) -> bool {
         || (runs_procedure && is_followed_by(world, &[Property::ChecksWrites]))
 }
 
-/// Whether writes of the current step may be newer than a backup that a later step checks.
+/// Whether writes of the current step may be newer than a backup that a later step checks. Any
+/// earlier operation, such as a shell procedure, may have taken that backup.
 pub(super) fn is_after_checked_backup(world: &World) -> bool {
     world.fault_timeline.has_operation_before(world.step_index)
         && is_followed_by(world, &[Property::ChecksBackup, Property::ChecksRestore])
@@ -46,10 +47,13 @@ pub(super) fn is_after_checked_backup(world: &World) -> bool {
 /// Whether the current step may take a backup that a later step checks. `has_bgsave` says whether
 /// its `commands` contain `BGSAVE`.
 fn may_take_backup(world: &World, commands: &str, has_bgsave: bool) -> bool {
+    // `BGSAVE` is a clear sign of a backup, so any later step that may restore it is enough.
     if has_bgsave {
         return is_followed_by(world, &[Property::ChecksBackup]) || may_restore_later(world);
     }
 
+    // A Job or a script such as `backup.sh` may hide its `BGSAVE`. That is only a guess, so a later
+    // step must check a backup or a restore explicitly.
     let current_step = world.stage.case.scenario.steps.get(world.step_index);
     let runs_job = current_step.is_some_and(|step| Property::RunsJob.applies_to(step));
     let runs_script = commands.contains(".sh");
@@ -68,6 +72,7 @@ impl SlowSnapshots {
     /// `BGSAVE` would still be complete.
     pub(super) async fn start_if_backup(world: &mut World, commands: &str) -> StepResult<Self> {
         let has_bgsave = commands.to_uppercase().contains("BGSAVE");
+        // Once a step has deleted the data, the commands are the restore and not the backup.
         if !may_take_backup(world, commands, has_bgsave) || world.premises.data_was_deleted {
             return Ok(Self::default());
         }
@@ -80,6 +85,7 @@ impl SlowSnapshots {
             let keyspace = client.command(&endpoint, &["INFO", "keyspace"]).await?;
             let key_count = count_keys(&keyspace.text().unwrap_or_default());
             let setting = client.command(&endpoint, &["CONFIG", "GET", DELAY_SETTING]).await?;
+            // Leave a delay that is already set, because `end` would reset it to 0.
             if has_delay(&setting.answer) || key_count == 0 {
                 continue;
             }
@@ -129,8 +135,11 @@ fn count_keys(info: &str) -> u64 {
         .sum()
 }
 
-/// Replaces the snapshots that still hold the data, after a step has deleted that data between a
-/// backup and its restore.
+/// Makes each master take a new, empty snapshot after a step has deleted the data between a backup
+/// and its restore. Otherwise a restarted Redis could load the old one, and a restore that does
+/// nothing would pass.
+///
+/// Sets `files_were_deleted` to whether no old snapshot is left.
 pub(super) async fn replace_snapshots_after_deletion(world: &mut World) -> StepResult {
     if !world.premises.data_was_deleted || !may_restore_later(world) {
         return Ok(());
@@ -141,9 +150,10 @@ pub(super) async fn replace_snapshots_after_deletion(world: &mut World) -> StepR
         if !may_have_snapshot(world, &master.container).await? {
             continue;
         }
-        // Unless a step may have copied it, the snapshot itself is the backup and must stay.
-        let is_replaced = world.fault_timeline.may_have_copied_files()
-            && save_snapshot(world, &master.endpoint).await?;
+        // A backup that is only a `BGSAVE` makes no copy. The snapshot itself is then the backup,
+        // and must stay.
+        let may_replace = world.fault_timeline.may_have_copied_files();
+        let is_replaced = may_replace && save_snapshot(world, &master.endpoint).await?;
         are_all_replaced &= is_replaced;
     }
     world.premises.files_were_deleted = are_all_replaced;
@@ -163,7 +173,9 @@ async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> StepR
 /// backup.
 pub(super) fn qualify_restore(world: &mut World) {
     let first_step = 0;
-    if !world.premises.files_were_deleted && world.fault_timeline.has_hit_redis_since(first_step) {
+    let may_have_old_snapshot = !world.premises.files_were_deleted;
+    // Redis loads a snapshot only when it starts, so this matters only after a fault has hit it.
+    if may_have_old_snapshot && world.fault_timeline.has_hit_redis_since(first_step) {
         let remedy =
             "between the steps of backup and restore, add: When everything is deleted by FLUSHALL";
         fault_caveats::add_caveat(

@@ -35,7 +35,7 @@ async fn redis_answers(
     let result = compare_answer(world, &unescaped(&command), &unescaped(&expected)).await;
     match result {
         Err(failure) if step.ty == StepType::Given => {
-            // A wrong answer in the setup skips the scenario, and is no violation.
+            // A wrong answer in the setup is no violation. `unless` turns it into a skip.
             Err(failure.unless(Some("the scenario cannot be set up".to_owned())))
         }
         other => other,
@@ -52,7 +52,8 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
             failures.push(no_answer(command, &answer.text));
             continue;
         }
-        // Not every error proves that Redis refuses the command.
+        // A step that expects `ERR` wants to see the command refused. An error about wrong
+        // arguments begins with `ERR` too, and would pass although the command is allowed.
         if let Some(doubt) = answer.status.doubt_about_refusal()
             && expected == "ERR"
         {
@@ -67,6 +68,7 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
         let on_server =
             if answers.len() > 1 { format!(" on {}", answer.source.title) } else { String::new() };
         let mut failure = wrong_answer(command, &answer.text, expected, &on_server);
+        // Only the answer to `CONFIG` follows from the manifests, so only it points to a line.
         if command.to_uppercase().starts_with("CONFIG ") {
             failure = failure.pointing_to(answer.source.place.clone());
         }
@@ -74,6 +76,7 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
     }
     Failure::all(failures)?;
 
+    // All answers are as expected. Keep them on one line, for the report of the passed step.
     let texts: Vec<String> = answers.iter().map(|answer| format!("\"{}\"", answer.text)).collect();
     let summary = check_summary::to_short_line(&texts.join("; "), world.evidence().redactor());
     check_summary::store_summary(world, summary);
@@ -93,7 +96,8 @@ fn no_answer(command: &str, reason: &str) -> Failure {
 /// Returns the violation for an unexpected answer. `on_server` is a text such as ` on redis-1`, or
 /// empty if only one server was asked.
 fn wrong_answer(command: &str, actual: &str, expected: &str, on_server: &str) -> Failure {
-    // The last of these titles that is valid as a title wins.
+    // `titled` ignores a text that is too long or quotes a log. So the titles go from general to
+    // detailed, and the last one that fits is used.
     Failure::violated(format!("Redis answers {actual:?}{on_server} and not {expected:?}"))
         .titled(&format!("Redis does not answer with {expected:?}"))
         .titled(&format!("`{command}` is not answered with {expected:?}"))
@@ -113,13 +117,15 @@ async fn there_is_no_finding(world: &mut World, id: String) -> StepResult {
 
     let set = world.stage.set()?;
     let roles = world.stage.roles()?;
-    // Fail unless it is clear which Redis the scenario is about.
+    // Only the error matters: it ends the step if it is unclear which Redis the scenario is about.
     world.stage.redis()?;
     let applications = world.stage.applications()?;
     let mut findings: Vec<Finding> = rules::check(&ObjectIndex::new(&set), &roles, |redis| {
         world.stage.usage(&applications, redis)
     });
 
+    // The rules can also explain what happened during the run, once Redis has acknowledged writes
+    // and a fault has been injected.
     let run = world.engine.run.as_ref();
     let has_fault = run.is_some_and(|run| run.observation.borrow().event.is_some());
     let with_background_writes = false;
@@ -136,6 +142,8 @@ async fn there_is_no_finding(world: &mut World, id: String) -> StepResult {
     }
 
     // The absence of a finding proves something only if the rule had the evidence that it needs.
+    // After a fault, that is writes which could have been lost. Without a fault, the rule must be
+    // one that can decide from the manifests alone.
     let is_ruled_out = if has_fault { has_fault_and_writes } else { rules::needs_no_run(&id) };
     if !is_ruled_out {
         return Err(Failure::skipped(format!(

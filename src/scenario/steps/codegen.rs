@@ -43,8 +43,17 @@ inventory::collect!(Attribute);
 /// text of an error, which loses its type.
 ///
 /// The attribute generates a function body that parses the arguments and then calls the step
-/// function. The `@body` rules take that body apart, one statement at a time, and collect the
-/// parsing statements in square brackets.
+/// function, roughly:
+///
+/// ```text
+/// let count = { /* finds the text of the next argument */ };
+/// let _ = keys_are_written(world, count).await.unwrap_or_else(|error| panic!("{error}"));
+/// ```
+///
+/// The `@body` rules take that body apart, one statement at a time, and collect the parsing
+/// statements in square brackets. The macro is exported as `submit`, the name that the generated
+/// code calls, so each `::cucumber::codegen::submit!` below calls this macro again. Only
+/// `::cucumber_rs::codegen::submit!` is the real one, which adds a value to a global registry.
 macro_rules! register_step {
     // The entry point, which matches the code that the attribute generates.
     ({
@@ -57,8 +66,8 @@ macro_rules! register_step {
     }) => {
         ::cucumber::codegen::submit!(@body ($keyword, $location, $regex, $world, $context) [] $($body)*);
     };
-    // The last statement of the body calls the step function. Drop its panic, and register the
-    // step.
+    // The last statement of the body calls the step function. Drop its panic, and register the step
+    // twice: `StepWording` has only its text, and `Attribute` also has the code that runs it.
     (
         @body ($keyword:ident, $location:expr, $regex:expr, $world:ident, $context:ident) [$($parsing:tt)*]
         let _ = $function:ident $arguments:tt.await.unwrap_or_else $panic:tt;
@@ -87,6 +96,7 @@ macro_rules! register_step {
     (@body $step:tt [$($parsing:tt)*] let $name:pat = $value:expr; $($rest:tt)*) => {
         ::cucumber::codegen::submit!(@body $step [$($parsing)* let $name = $value;] $($rest)*);
     };
+    // The body has ended without the expected call.
     (@body $step:tt $parsing:tt) => {
         compile_error!("a step must be an `async fn` that returns `Step`");
     };
@@ -95,8 +105,9 @@ pub(crate) use register_step as submit;
 
 /// Takes the capture groups of the next parameter, and returns the text of the argument.
 ///
-/// A parameter with several groups names them `__1_0`, `__1_1` and so on. The first group that is
-/// not empty has the argument.
+/// A parameter with several groups names them `__1_0`, `__1_1` and so on. For example, `{string}`
+/// has one group for double quotes and one for single quotes. The first group that is not empty has
+/// the argument.
 pub(crate) fn next_argument<'a>(
     groups: &mut (impl Iterator<Item = &'a (Option<String>, String)> + Clone),
 ) -> &'a str {

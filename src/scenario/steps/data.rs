@@ -31,8 +31,7 @@ use crate::{
     },
     survival::{
         observation::SettledState,
-        run,
-        run::{SurvivalRun, WaitGoal},
+        run::{ClientData, SurvivalRun, WRITES_BEFORE_EVENT, WaitGoal},
         traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply},
         view::ProblemKind,
     },
@@ -59,14 +58,15 @@ pub(super) struct ScenarioData {
     pub(super) files_to_delete: Vec<TempPath>,
     /// The steps whose writes are recorded, in order.
     writing_steps: Vec<WritingStep>,
-    /// The index of the step that started the clients that keep writing.
+    /// The index of the step that started the clients that keep writing. It is 0, the start of the
+    /// scenario, until a step does that.
     background_writing_step: usize,
     /// The databases that the writing steps wrote to.
     databases: BTreeSet<u32>,
     /// How old the writes were allowed to get before a fault. It is the shortest such age among the
-    /// faults since a step last checked a bound.
+    /// faults since a step last checked a bound, and `None` if there was no fault since then.
     write_age_at_faults: Option<Duration>,
-    /// Set by the first fault if the bound is too long to wait for.
+    /// Set by the first fault if the allowed loss, such as 15 minutes, is too long to wait for.
     shortened_run: Option<ShortenedRun>,
     /// When an isolated master began to refuse writes.
     pub(super) refusing_since: Option<Instant>,
@@ -88,6 +88,9 @@ struct WritingStep {
 
 /// A run that did not wait until the writes were as old as the loss that the scenario allows.
 /// Instead, each Redis was made to persist now what its settings would persist within that time.
+///
+/// For example, with `save 900 1` and an allowed loss of 15 minutes, the run sends `SAVE` instead
+/// of waiting for the save rule.
 #[derive(Clone, Debug)]
 struct ShortenedRun {
     /// The loss that the scenario allows.
@@ -205,21 +208,28 @@ impl World {
         Ok(keys.iter().filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
-    /// Before a fault, waits until the writes are older than the loss that the scenario allows.
-    /// Otherwise the fault could not lose more than that, and the check could not fail.
+    /// Before a fault, waits until the writes are older than the loss that the scenario allows. For
+    /// example, if 5 seconds of writes may be lost and all writes are 2 seconds old, then even
+    /// losing all of them would pass.
     pub(super) async fn age_writes(&mut self, run: &SurvivalRun) -> StepResult {
         let allowed_loss = longest_allowed_loss(self);
         let Some(last_writes) = self.data.writing_steps.last().copied() else { return Ok(()) };
 
-        let shortest_age_so_far = self.data.write_age_at_faults.unwrap_or(Duration::MAX);
-        self.data.write_age_at_faults =
-            Some(allowed_loss.unwrap_or_default().min(shortest_age_so_far));
+        // Record the age that the writes will have at this fault. Without a bound there is no wait,
+        // so it is zero. The step that checks a bound refuses to judge writes that were too young.
+        let age_at_this_fault = allowed_loss.unwrap_or(Duration::ZERO);
+        let shortest_age = match self.data.write_age_at_faults {
+            Some(earlier_age) => earlier_age.min(age_at_this_fault),
+            None => age_at_this_fault,
+        };
+        self.data.write_age_at_faults = Some(shortest_age);
         let Some(bound) = allowed_loss else { return Ok(()) };
 
         // A long bound is not waited for if Redis can persist the writes now.
         if bound > MAX_REAL_TIME_BOUND {
             let old_until_ns = now_unix_ns();
             if let Some(masters) = Box::pin(self.persist_early(run, bound)).await? {
+                // The first fault sets the bound and the time. Later faults only add their masters.
                 let shortened_run = ShortenedRun { bound, old_until_ns, masters: Vec::new() };
                 self.data.shortened_run.get_or_insert(shortened_run).masters.extend(masters);
                 return Ok(run.poll_for(PROPAGATION_TIME).await?);
@@ -235,9 +245,10 @@ impl World {
     /// Stops the clients and returns their writes. Fails if no write was acknowledged.
     pub(super) async fn ledger(&mut self) -> StepResult<Ledger> {
         let run = self.run().await?;
+        // The run's "own" clients are those that a step has started, and not those of an event.
         if run.has_own_clients() && run.write_progress().is_some() {
-            // If a client were stopped while it waits for a connection, its outage would have no
-            // end.
+            // Let the clients reconnect first. If one were stopped while it waits for a connection,
+            // its outage would seem never to have ended.
             run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
             run.stop_clients().await?;
         }
@@ -254,11 +265,13 @@ impl World {
     /// the masters.
     pub(super) async fn comparison(&mut self) -> StepResult<(Ledger, Comparison)> {
         fault_caveats::require_finished_rollout(self).await?;
+        // This call is only for its effect: it records the faults that the run has seen so far.
         run_with_updated_records(self).await?;
 
         let run = recovered_run(self).await?;
         if run.has_faults() && !run.has_lasting_fault() {
-            // A master that returns may still wipe the data.
+            // Wait for all pods, and not only for a master. An old master that comes back empty may
+            // still make its replicas drop their data.
             run.await_recovery().await?;
         } else {
             run.await_masters(None).await?;
@@ -274,6 +287,8 @@ impl World {
         self.record_faults(run);
         let (mut comparison, writes_during_faults) = run.read_back().await?;
 
+        // `after` is the state in which the wait for recovery ended. If there was no such wait, the
+        // current state is recorded in its place.
         let current_state = SettledState { view: run.view(), ..SettledState::default() };
         let final_state = run.observation.borrow_mut().after.get_or_insert(current_state).clone();
         let has_unread_shard =
@@ -347,8 +362,11 @@ fn writes_span(ledger: &Ledger, moment_unix_ns: u64) -> bool {
         && ledger.writes.iter().any(|write| write.answered_unix_ns > moment_unix_ns)
 }
 
-/// Returns when each fault began. The first command that a step ran, or changed manifests that it
-/// applied, since the writes began counts too: it may block clients without ending a process.
+/// Returns when each fault began, in order.
+///
+/// A step can also block clients without ending a process, by running a command such as
+/// `CLIENT PAUSE` or by applying changed manifests. So the first such action since the writes began
+/// counts too, if it came before every fault.
 fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
     let mut faults = world.faults_unix_ns();
     if let Some(moment) =
@@ -376,21 +394,23 @@ pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u6
 }
 
 /// Makes the default number of writes, and records them for a later check.
-pub(crate) async fn write_data(world: &mut World, data: run::ClientData) -> StepResult {
-    write_and_record(world, data, run::WRITES_BEFORE_EVENT).await
+pub(crate) async fn write_data(world: &mut World, data: ClientData) -> StepResult {
+    write_and_record(world, data, WRITES_BEFORE_EVENT).await
 }
 
-async fn write_and_record(world: &mut World, data: run::ClientData, count: u64) -> StepResult {
+async fn write_and_record(world: &mut World, data: ClientData, count: u64) -> StepResult {
     let run = recovered_run(world).await?;
     if run.has_faults() {
         let settled_state = run.await_masters(None).await?;
         world.ensure_settled(&run, "clients cannot write", settled_state).await?;
     }
-    // The scenario of an event also writes other types and times to live, as applications do.
+    // A scenario that is tagged with an event also writes other data types and keys that expire, as
+    // applications do.
     let like_applications = world.stage.case.tagged_event().is_some();
     run.write(data, count, like_applications).await?;
 
-    // An earlier deletion did not hit these writes, but it still explains the loss of older ones.
+    // If an earlier step deleted the data on purpose, as with `FLUSHALL`, Redis now has data again.
+    // The writes from before that step are still gone, and their loss stays allowed.
     if world.premises.data_was_deleted {
         world.premises.data_was_deleted = false;
         world.premises.allows_loss = true;
@@ -399,7 +419,7 @@ async fn write_and_record(world: &mut World, data: run::ClientData, count: u64) 
     Ok(())
 }
 
-fn record_writing_step(world: &mut World, data: run::ClientData) {
+fn record_writing_step(world: &mut World, data: ClientData) {
     let step = WritingStep { index: world.step_index, acknowledged_unix_ns: now_unix_ns() };
     world.data.writing_steps.push(step);
 
@@ -422,14 +442,15 @@ pub(super) fn record_flush(world: &mut World, database: Option<u32>) {
 }
 
 /// Starts clients that write in the background until a later step stops them.
-pub(crate) async fn keep_writing(world: &mut World, data: run::ClientData) -> StepResult {
+pub(crate) async fn keep_writing(world: &mut World, data: ClientData) -> StepResult {
     let run = world.steady_run().await?;
     run.keep_writing(data).await?;
     world.data.background_writing_step = world.step_index;
     record_writing_step(world, data);
 
-    // If clients fail by their usual route, the run connects straight to the pods. Applications do
-    // not, so that problem must still fail the step.
+    // If the clients cannot write by their usual route, such as the Service, the run falls back to
+    // the addresses of the pods. An application would not, so that problem must still fail the
+    // step. It counts as `blocked`: the scenario never got to check its guarantee.
     let mut state_before_faults = run.observation.borrow().before.clone();
     state_before_faults.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
     world
@@ -475,6 +496,8 @@ async fn judge_shortened_run(
         return Ok(());
     }
 
+    // If every master's settings persist writes in time, then the fault has lost saved data.
+    // Otherwise the save rules are to blame.
     let Some(late_rules) = shortened.late_save_rules() else {
         let message =
             format!("writes are lost that Redis had saved before the fault: {comparison}");
@@ -495,10 +518,13 @@ fn record_shortened_pass(world: &mut World, run: &SurvivalRun, shortened: &Short
     let mechanism = if has_failed_over(run) {
         "replication"
     } else if let Some(late_rules) = shortened.late_save_rules() {
+        // The save rules are too slow, and the data survived anyway, for example because Redis
+        // saves when it shuts down gracefully.
         let reason = format!("would lose more: this fault kept the data, but {late_rules}");
         world.record_not_checked("a crash".into(), &reason);
         "the save rules"
     } else if let Some(changes) = shortened.changes_for_snapshot() {
+        // A rule such as `save 300 100` takes no snapshot of an application that writes rarely.
         if changes > 1 {
             let reason = format!(
                 "may lose more: no save rule takes a snapshot within {} s for fewer than \
@@ -613,6 +639,7 @@ pub(super) async fn check_none_is_lost(world: &mut World, comparison: &Compariso
 /// Adds the caveats that apply to a check which found the writes intact. A caveat is a note beside
 /// the pass, which says that the check has proven less than its text claims.
 async fn qualify_kept_writes(world: &mut World) -> StepResult {
+    // Writes that are intact after a deletion must have been restored.
     if world.premises.data_was_deleted || world.premises.commands_may_flush {
         backup::qualify_restore(world);
     }
@@ -660,18 +687,22 @@ declare!(little_is_lost: LimitsLoss);
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult {
     let words::Duration(bound) = limit;
+    // Each fault waits until the writes are older than the bound. It cannot have done so if the
+    // user's Rust code added this step only after the fault.
     if world.data.write_age_at_faults.is_some_and(|age| age < bound) {
         return Err(Failure::unprepared_by("each When before it"));
     }
 
     let (ledger, comparison) = world.comparison().await?;
     let run = world.run().await?;
-    // Fail unless a fault followed the writes.
+    // Only the error matters: it ends the step unless a fault followed the writes.
     last_change_unix_ns(world)?;
     if let Some(shortened) = world.data.shortened_run.clone() {
         judge_shortened_run(world, &run, &comparison, &shortened).await?;
     }
 
+    // The first number counts lost writes from before the faults, of which none is allowed. The
+    // second is the longest span of background writes that one fault has lost.
     let (lost_before_faults, lost_ms) = run.observation.borrow().lost_count_and_period_ms();
     let exceeds_bound = Duration::from_millis(lost_ms) > bound;
     // A phantom is a stored value that no client sent, or whose write was refused.
@@ -701,6 +732,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
     let has_fault = world.fault_timeline.last_fault_or_healing().is_some();
     world.require_premise(Premise::AtLeastOne("fault"), has_fault);
     qualify_kept_writes(world).await?;
+    // These faults are judged now, so a later check of a bound looks only at later faults.
     world.data.write_age_at_faults = None;
     world.premises.allows_loss = true;
     world.stage.note(comparison.to_string());
@@ -736,10 +768,13 @@ declare!(clients_were_without_redis: IgnoresData);
 #[then("clients were without Redis until the new pod was ready")]
 async fn clients_were_without_redis(world: &mut World) -> StepResult {
     let ledger = world.ledger().await?;
-    // Redis may start within the time between two writes.
-    if ledger.outage().is_none() && ledger.servers() <= 1 {
+    // The new Redis may start between two writes, so that none fails. The ledger then still shows
+    // that a second server has answered.
+    let has_changed_server = ledger.servers() > 1;
+    if ledger.outage().is_none() && !has_changed_server {
         return Err(Failure::violated("no client missed Redis at all while its pod was away"));
     }
+    // The outage may have any length, but it must have ended.
     world.check_outage_is_within(Duration::MAX).await
 }
 
@@ -782,11 +817,12 @@ async fn keys_are_written(world: &mut World, count: u64) -> StepResult {
                 &format!("were not read back; write at most {MAX_RECORDED_WRITES} in one step"),
             );
         } else if count > 0 {
-            let data = run::ClientData { keys: &[(DATABASE, "bulk:")], ..run::ClientData::STRINGS };
+            let data = ClientData { keys: &[(DATABASE, "bulk:")], ..ClientData::STRINGS };
             return write_and_record(world, data, count).await;
         }
     }
 
+    // No step will read these writes back, so they are sent in a fast pipeline, unrecorded.
     load(world, DATABASE.into(), Load::set("bulk:{}", 0..count, BULK_VALUE_BYTES), count).await
 }
 
@@ -799,5 +835,7 @@ fn may_be_read_back(world: &World) -> bool {
         .into_iter()
         .any(|check| steps.any_has(check));
     let has_recorded_writes = !world.data.writing_steps.is_empty();
+    // Writes that come after a backup are not in it. If they were recorded, the check of that
+    // backup would report them as lost.
     (has_check || has_recorded_writes) && !backup::is_after_checked_backup(world)
 }

@@ -71,7 +71,8 @@ fn lock(runs: &Mutex<FollowedRuns>) -> MutexGuard<'_, FollowedRuns> {
     runs.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Follows the log of each container that runs now or starts later, if a step may need it.
+/// Follows the log of each container that runs now or starts later, if a step may need it. It can
+/// be called again: no log is followed twice.
 pub(super) async fn follow(world: &mut World) -> StepResult {
     let Some(target) = world.stage.existing_target().cloned() else { return Ok(()) };
     if !may_need_logs(world) {
@@ -113,7 +114,9 @@ async fn follow_new_runs(
                 Ok(stream) => {
                     lock(runs).readers.spawn(read_log(stream, sender));
                 }
+                // The pod may have been deleted since it was listed.
                 Err(TargetError::Missing(_)) => continue,
+                // Keep the run with an empty log, so that a check knows that text is missing.
                 Err(error) => {
                     sender.send_modify(|log| log.truncation_reason = Some(error.to_string()));
                 }
@@ -145,8 +148,8 @@ fn current_runs(pod: &Value) -> Vec<ContainerRun> {
 fn may_need_logs(world: &World) -> bool {
     let steps = &world.stage.case.scenario.steps;
 
-    // The user's Rust code can insert steps, which are not known in advance. So any check may
-    // follow a fault that such code inserts.
+    // A step that the user wrote in Rust can insert other steps one at a time, for example a
+    // restart and then a check of the log. During the restart, that check is not in `steps` yet.
     let is_fault_from_user_code = world.has_inserted_steps()
         && steps.get(world.step_index).is_some_and(|step| Property::InjectsFault.applies_to(step));
     is_fault_from_user_code || steps.iter().skip(world.step_index).any(is_negative_log_check)

@@ -55,10 +55,11 @@ pub struct Failure {
 pub(crate) enum Circumstance {
     /// The machine stalled, so the scenario runs once more.
     Stall,
-    /// A time limit was exceeded, perhaps by the load of other scenarios. It counts only if the
-    /// scenario ran alone.
+    /// The expected thing happened later than the scenario allows, perhaps because of the load of
+    /// other scenarios. It counts only if the scenario ran alone.
     Late,
-    /// A wait timed out. If the run overloaded the machine, the scenario runs once more.
+    /// A wait gave up before the expected thing happened. If the run overloaded the machine, the
+    /// scenario runs once more.
     Timeout,
     /// The manifests from before an upgrade do not run, so the upgrade has no data to keep.
     OldManifestsDoNotRun,
@@ -139,9 +140,12 @@ impl Failure {
         Self::new(FailureReason::Broken(reason.into()))
     }
 
-    /// An inconclusive failure for a step that needs preparation by an earlier step. The user's
-    /// Rust code added the step only after the earlier one had run. `earlier` names that one,
-    /// such as `the When`.
+    /// An inconclusive failure for a step that needs preparation by an earlier step. `earlier`
+    /// names that one, such as `the When`.
+    ///
+    /// For example, a fault waits until the writes are old enough only if it sees a later step that
+    /// limits their loss. If the user's Rust code adds that step after the fault has run, it is too
+    /// late.
     pub(super) fn unprepared_by(earlier: &str) -> Self {
         Self::broken(format!(
             "{earlier} must prepare for this step, but had already run; put both in one call of \
@@ -160,6 +164,7 @@ impl Failure {
             return others.into_iter().next().map_or(Ok(()), Err);
         };
 
+        // The first violation supplies everything that is not combined here, such as the cause.
         let places = violations.iter().flat_map(|violation| violation.places.clone());
         let mut combined = first.clone().standing_at(places);
         combined.why = FailureReason::Violated(join_messages(&violations, &combined.places));
@@ -178,18 +183,21 @@ fn join_messages(violations: &[Failure], places: &[Place]) -> String {
     };
 
     let mut lines = Vec::new();
-    let mut final_location = "";
+    let mut has_removed_suffix = false;
     for violation in violations {
         let FailureReason::Violated(message) = &violation.why else { continue };
         let mut line = message.as_str();
         if let Some(without_location) = line.strip_suffix(&shared_suffix) {
             line = without_location;
-            final_location = &shared_suffix;
+            has_removed_suffix = true;
         }
         if !lines.contains(&line) {
             lines.push(line);
         }
     }
+
+    // The location is named only if a message has named it.
+    let final_location = if has_removed_suffix { shared_suffix.as_str() } else { "" };
     format!("{}{final_location}", lines.join("\n"))
 }
 
@@ -231,7 +239,8 @@ impl Failure {
         self
     }
 
-    /// Begins the message with the step or the line in which the failure happened.
+    /// Begins the message with `step` and a colon. That text says where the failure happened, such
+    /// as in which step or line.
     pub(super) fn within(mut self, step: &str) -> Self {
         self.message_mut().insert_str(0, &format!("{step}: "));
         self
@@ -255,8 +264,8 @@ impl Failure {
 
 // Locations and causes.
 impl Failure {
-    /// Adds the locations of fields that the failure is about, and leaves the message as it is. A
-    /// location without a file is ignored.
+    /// Adds the locations of fields that the failure is about. Unlike [`Self::pointing_to`], it
+    /// leaves the message as it is. A location without a file is ignored.
     #[must_use]
     pub fn standing_at(mut self, places: impl IntoIterator<Item = Place>) -> Self {
         for place in places {
@@ -351,7 +360,8 @@ impl Failure {
     /// checks as the edits that the rules propose.
     pub(super) fn corrected_by(self, correction: Option<Correction>) -> Self {
         let Some(correction) = correction else { return self };
-        // The text stays empty until `with_advice` replaces this fix.
+        // This fix only carries the request. Once the step has ended, the module `advice` replaces
+        // it by one with a text.
         let is_safe_for_data = true;
         let fix =
             Fix { corrections: vec![correction], ..Fix::advice(String::new(), is_safe_for_data) };
@@ -416,7 +426,8 @@ impl Failure {
         unsupported.capability == Capability::Program(image.into())
     }
 
-    /// Marks that the scenario failed before it could check its guarantee.
+    /// Marks that the scenario failed before it could check its guarantee, for example because
+    /// clients could not write even before any fault.
     pub(super) fn blocked(self) -> Self {
         Self { is_blocked: true, ..self }
     }
@@ -477,10 +488,12 @@ impl Failure {
         self.assumption.as_deref()
     }
 
-    /// Turns a violation into a skipped check if `doubt` gives a reason.
+    /// Turns a violation into a skipped check if `doubt` gives a reason. Read it as "this is a
+    /// violation, unless there is a doubt".
     ///
-    /// Use it for a violation that only keeps the scenario from being set up. A difference from
-    /// production must be recorded as an assumption instead.
+    /// Use it for a violation that only keeps the scenario from being set up, such as a wrong
+    /// answer to a `Given` step. A difference from production must be recorded as an assumption
+    /// instead.
     #[must_use]
     pub fn unless(self, doubt: Option<String>) -> Self {
         self.downgrade_violation(doubt, FailureReason::Skipped)
@@ -563,7 +576,8 @@ impl From<Unsupported> for Failure {
     }
 }
 
-/// A timeout is a violation, unless no poll finished.
+/// A timeout is a violation. But if not even one poll finished, the step has seen nothing of the
+/// deployment, and is inconclusive.
 impl From<TimedOut> for Failure {
     fn from(timed_out: TimedOut) -> Self {
         let no_poll_finished = timed_out.blind;

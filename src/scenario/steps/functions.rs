@@ -136,6 +136,8 @@ impl BoundStep {
     /// A panic is a bug, which the panic hook reports. It is caught here, so that the scenario is
     /// still cleaned up.
     pub(crate) async fn call(&self, world: &mut World) -> StepResult {
+        // A later check may need the log of a container that this step ends, so start to collect it
+        // now.
         Box::pin(earlier_logs::follow(world)).await?;
         let context = self.context_with_kept_values(world)?;
 
@@ -144,8 +146,9 @@ impl BoundStep {
         let outcome = AssertUnwindSafe(running_step).catch_unwind().await;
 
         match outcome {
-            // A step without a function of its own only runs other steps, whose failures are
-            // explained already.
+            // Look for a cause of the failure, such as a crashed database that the application
+            // depends on. Only built-in step functions get this. Any other step only runs other
+            // steps, whose failures are explained already.
             Ok(Err(failure)) if has_step_function(&self.context.step) => {
                 Err(Box::pin(dependencies::add_cause(world, failure)).await)
             }
@@ -160,17 +163,21 @@ impl BoundStep {
         let Some(filled_step) = placeholders::with_kept_values(world, &self.context.step)? else {
             return Ok(self.context.clone());
         };
+
+        // Capture the arguments again from the filled text. It may no longer match the pattern, as
+        // when a value with a quote stands between quotes of the same kind.
         let Some(Self { mut context, .. }) = self.function.bind(&filled_step) else {
             return Err(Failure::broken(
                 "a kept value does not fit between the quotes of this step; use double quotes, or \
                  keep a smaller part",
             ));
         };
+
         // Validate the parameters again, now that they hold the values.
         inspect(&filled_step).map_err(Failure::broken)?;
 
-        // Restore the original text, because the `gate` subcommand allows a step's command by its
-        // text as written.
+        // The arguments keep their values, but the step gets back its text with `${name}`. The
+        // `gate` subcommand decides by the text as written whether a step may run its command.
         context.step.value.clone_from(&self.context.step.value);
         Ok(context)
     }

@@ -42,14 +42,14 @@ pub(super) async fn qualify_kept_writes(world: &mut World) -> StepResult {
 /// Reports the first code in the manifests that deletes keys of this Redis in bulk, and each client
 /// whose code the manifests do not show.
 pub(super) async fn qualify_deletions(world: &mut World) -> StepResult {
-    let set = world.stage.whole_set().await?;
+    let manifests = world.stage.whole_set().await?;
     let redis = world.stage.redis()?.role;
-    let index = ObjectIndex::new(&set);
+    let index = ObjectIndex::new(&manifests);
     let roles = Roles::from_index(&index);
     // The Redis under test, and the Redis and Sentinel servers that may belong to it.
     let own_servers: Vec<&Server> =
         peers(&roles, &redis).into_iter().map(|(server, _is_sentinel)| server).collect();
-    let active_workloads = set.workloads().filter(|workload| {
+    let active_workloads = manifests.workloads().filter(|workload| {
         workload.object.json["spec"]["suspend"] != true && workload.replicas() != Some(0)
     });
 
@@ -102,17 +102,19 @@ pub(super) fn is_for_another_redis(
     roles: &Roles,
 ) -> bool {
     let calls = HostCall::for_container(index, container);
-    let is_target = |server: &Server| works_on(index, container, &calls, server, roles);
+    let is_used = |server: &Server| works_on(index, container, &calls, server, roles);
 
-    if own_servers.iter().copied().any(is_target) {
+    if own_servers.iter().copied().any(is_used) {
         return false;
     }
-    roles.redis.iter().any(|redis| is_target(&redis.server))
+    roles.redis.iter().any(|redis| is_used(&redis.server))
 }
 
-/// Whether a container runs in the pod of this server, or names the server. `calls` are the hosts
-/// that the container's commands name. If there are any, the addresses that the container is given
-/// are ignored.
+/// Whether a container runs in the pod of this server, or connects to the server.
+///
+/// `calls` are the hosts that the container's commands name, as in `redis-cli -h cache`. If there
+/// are any, only they count. Otherwise the addresses count that the container is given, such as one
+/// in an environment variable.
 fn works_on(
     index: &ObjectIndex<'_>,
     container: &Container<'_>,
@@ -156,7 +158,8 @@ fn is_called(server: &Server, calls: &[HostCall]) -> bool {
     server.services.iter().any(|service| calls.iter().any(|call| call.names_service(service)))
 }
 
-/// Whether a container may use this Redis from code that the manifests do not show.
+/// Whether a container may use this Redis from code that the manifests do not show, because that
+/// code is in its image.
 fn is_client_with_hidden_code(
     index: &ObjectIndex<'_>,
     container: &Container<'_>,
@@ -169,7 +172,9 @@ fn is_client_with_hidden_code(
         return has_address || is_called(server, &HostCall::for_container(index, container));
     }
 
-    // A `PING` does not show what the container does: it may only wait for Redis, or be a probe.
+    // The commands are only standard tools and scripts, or the image's entrypoint runs. A command
+    // such as `redis-cli get key` shows what the container wants of Redis. A `PING` does not: it
+    // may only wait for Redis, or be a probe.
     let shows_its_requests =
         commands.iter().any(|command| command.is_redis_cli() && !command.has_argument("ping"));
     has_address && !shows_its_requests
@@ -183,6 +188,8 @@ fn runs_code_of_its_image(command: &ScriptCommand) -> bool {
     }
     let Some(path) = command.words.first() else { return false };
 
+    // `sleep` and `/bin/sh` are standard tools, and `/app/cleanup` is not. `python3.12` looks like
+    // one, but is found among the runtimes once its version is removed.
     let is_standard_tool =
         !path.contains('/') || path.starts_with("/bin/") || path.starts_with("/usr/bin/");
     let without_version =
@@ -204,7 +211,8 @@ fn describe_bulk_deletion(
     }
 
     let files = Script::mounted_texts(index, container);
-    // A crontab may run any of the mounted scripts.
+    // A shell script that the container runs is among `commands`, and was searched above. Any other
+    // mounted script counts only if there is a crontab, which may run it.
     let has_crontab = files.iter().any(|(_, text)| text.lines().any(is_cron_entry));
     let (path, _) = files
         .iter()
@@ -245,6 +253,7 @@ fn is_cron_entry(line: &str) -> bool {
 
 /// Whether the text of a shell script empties a database, or lists and removes keys.
 fn deletes_with_redis_cli(script: &str) -> bool {
+    // `-cli ` matches `redis-cli` and the clients of its forks, such as `valkey-cli`.
     let cli_lines: Vec<&str> = script
         .lines()
         .filter(|line| line.contains("-cli ") && !line.trim_start().starts_with('#'))
@@ -276,6 +285,7 @@ fn find_deleting_command(commands: &[ScriptCommand]) -> Option<&ScriptCommand> {
     if !lists_keys {
         return None;
     }
+    // The removal may be in any command, as in `redis-cli keys '*' | xargs redis-cli del`.
     commands.iter().find(|command| is_given_any(command, &["del", "unlink", "expire", "pexpire"]))
 }
 

@@ -5,10 +5,12 @@
 //! with `promtool` on simulated metrics. The steps that state their own metrics are in
 //! `stated_metrics.rs`.
 //!
-//! The [`ScenarioStage`] holds the manifests of the current scenario. A system is a named set of
-//! manifests, and the built-in systems ([`BuiltIns`]) come with this program. The cache client is
-//! an application of such a system that publishes metrics of its own. In a [`Failure`], `violated`
-//! means that the manifests are wrong, and `broken` that the step could not decide.
+//! The [`ScenarioStage`] holds the manifests of the current scenario. In a [`Failure`], `violated`
+//! means that the manifests are wrong, `broken` that the step could not decide, and `absent` that
+//! the manifests have nothing to check.
+//!
+//! This program ships with example deployments, the [`BuiltIns`]. The "cache client" is an
+//! application in such a deployment that publishes metrics of its own, such as its hit rate.
 
 use crate::{
     base::{
@@ -24,7 +26,7 @@ use crate::{
         monitoring::{
             AlertExpectation, AlertSimulation, Dashboard, Labels, Measure, Promtool, Rule, Sample,
             Selector, SimulatedFailure, fix_for_early_alert, has_monitor_without_exporter,
-            monitored, monitors_other_targets, target, wrong_labels,
+            monitored, monitors_other_targets, target as labels_of_pod, wrong_labels,
         },
         steps::{
             Failure, Premise, StepResult, World,
@@ -59,6 +61,7 @@ impl ScenarioStage {
         let set = self.set()?;
         let roles = self.roles()?;
         let redis = self.redis()?;
+        // These are the Redis under test, and the replicas and Sentinels that may belong to it.
         let own_servers: Vec<&Server> =
             peers(&roles, &redis.role).into_iter().map(|(server, _is_sentinel)| server).collect();
 
@@ -69,6 +72,8 @@ impl ScenarioStage {
             let watches_tested_redis = if is_sidecar {
                 *workload == redis.workload
             } else {
+                // An exporter in a workload of its own counts unless it names another Redis, or the
+                // scenario does not run that workload.
                 !watches_another_redis(&set, &roles, &own_servers, exporter)
                     && self.is_applied(workload)
             };
@@ -130,9 +135,8 @@ fn target_labels(stage: &ScenarioStage) -> StepResult<Vec<Labels>> {
         )));
     }
 
-    // `target` returns the target labels of one pod.
     let pod_names = (0..replicas).map(|ordinal| format!("{}-{ordinal}", workload.name()));
-    Ok(pod_names.map(|pod_name| target(&set, exporter, &pod_name)).collect())
+    Ok(pod_names.map(|pod_name| labels_of_pod(&set, exporter, &pod_name)).collect())
 }
 
 /// Returns the dashboards in ConfigMaps, or else the one in the dashboard file that is nearest to
@@ -182,10 +186,12 @@ pub(crate) async fn scrape_exporters(world: &mut World) -> StepResult<Vec<Vec<Sa
     for exporter in &exporters {
         let is_sidecar = exporter.id.workload == redis_workload;
         let pods = if is_sidecar {
+            // Only this workload is scraped. The report must say so if Redis runs in others too.
             world.record_other_workloads_unchecked()?;
             world.stage.redis_pods().await?
         } else {
-            world.stage.ready_pods(&exporter.id.workload, |_| Ok(true)).await?
+            let accept_any_pod = |_pod: &Value| Ok(true);
+            world.stage.ready_pods(&exporter.id.workload, accept_any_pod).await?
         };
         if pods.is_empty() {
             return Err(Failure::violated("there is no pod of Redis"));
@@ -194,6 +200,8 @@ pub(crate) async fn scrape_exporters(world: &mut World) -> StepResult<Vec<Vec<Sa
         for pod in &pods {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
             let samples = scrape_pod(&world.stage, &client, pod, exporter.port).await?;
+            // One exporter can serve many servers, through `/scrape?target=…`. Its `/metrics` then
+            // has no `redis_up`, and no other metric of Redis to check.
             if !is_sidecar && find_sample(&samples, "redis_up").is_none() {
                 return Err(Failure::skipped(format!(
                     "the exporter of {name} has no Redis of its own: each scrape must name its \
@@ -202,7 +210,7 @@ pub(crate) async fn scrape_exporters(world: &mut World) -> StepResult<Vec<Vec<Sa
             }
 
             // Add the target labels to each sample, as Prometheus does.
-            let labels = target(&set, exporter, name);
+            let labels = labels_of_pod(&set, exporter, name);
             scrapes.push(samples.into_iter().map(|sample| sample.at(&labels)).collect());
         }
     }
@@ -263,7 +271,8 @@ async fn each_redis_is_up(world: &mut World) -> StepResult {
         };
         if up.value < 1.0 {
             let mut failure = redis_is_down(up, &samples, &exporters);
-            // After a fault, the settings of the exporter need not be the cause.
+            // If an earlier step has injected a fault, such as killing Redis, then Redis may really
+            // be down. Advice about the exporter's settings would then mislead.
             if world.fault_timeline.last_fault_or_healing().is_none() {
                 failure = failure.fixed_by(
                     "Give the exporter the address, TLS options and login of Redis. \
@@ -337,6 +346,7 @@ declare!(the_series_of_alerts_exist: ReadsMonitoring);
 #[then("every metric in the alerts comes from an exporter or from the cache client")]
 async fn the_series_of_alerts_exist(world: &mut World) -> StepResult {
     let rules = prometheus_rules(&world.stage)?;
+    // A recording rule creates a metric of its own name, which no exporter needs to serve.
     let recorded_metrics: Vec<&str> =
         rules.iter().filter(|rule| !rule.is_alert).map(|rule| rule.name.as_str()).collect();
 
@@ -419,7 +429,8 @@ async fn check_metrics_are_served(world: &mut World, uses: &[MetricUse]) -> Step
         .filter(|metric| !metric.is_served_by(&samples))
         .map(|metric| explain_missing_series(metric, &samples))
         .collect();
-    // If the real labels are unknown, a missing series skips the check and is no violation.
+    // Without a ServiceMonitor, the labels that Prometheus would add are unknown, so even a correct
+    // selector may find nothing. A missing series then skips the check and is no violation.
     let unknown_labels = unknown_labels_assumption(&world.stage)?;
     Failure::all(failures).map_err(|failure| failure.skipped_if_explained_by(unknown_labels))?;
 
@@ -431,20 +442,27 @@ async fn check_metrics_are_served(world: &mut World, uses: &[MetricUse]) -> Step
 /// Returns the violation for a selector that finds none of the samples. It blames the wrong labels
 /// if there are any, and otherwise the name of the metric.
 fn explain_missing_series(metric: &MetricUse, samples: &[Sample]) -> Failure {
-    let MetricUse { query_owner: reader, place, selector } = metric;
-    if let Some(failure) = combine_mistakes(wrong_labels(reader, place, selector, samples.iter())) {
+    let MetricUse { query_owner, place, selector } = metric;
+    if let Some(failure) =
+        combine_mistakes(wrong_labels(query_owner, place, selector, samples.iter()))
+    {
         return failure;
     }
 
     let name = selector.name();
-    let message = format!("no exporter shows {selector}, for which {reader} asks");
+    let message = format!("no exporter shows {selector}, for which {query_owner} asks");
     Failure::violated_at(place.clone(), message)
         .titled(&format!("no exporter shows the metric {name}"))
-        .fixed_by(format!("In {reader}, replace `{name}` by a metric that the exporter shows."))
+        .fixed_by(format!(
+            "In {query_owner}, replace `{name}` by a metric that the exporter shows."
+        ))
 }
 
-/// Reports each of these uses whose metric is not among the samples as not tested. A metric of the
-/// cache client is accepted if the manifests have a monitor besides that of the exporter.
+/// Records in the report each use that could not be checked, because its metric is not among the
+/// samples. `uses` are those of metrics that do not come from an exporter.
+///
+/// A metric of the cache client needs no record if the manifests have a monitor besides that of the
+/// exporter, because that monitor is taken to scrape the client.
 fn report_unchecked_metrics(
     world: &mut World,
     uses: &[&MetricUse],
@@ -454,12 +472,15 @@ fn report_unchecked_metrics(
     let is_client_scraped = has_monitor_without_exporter(&set, &world.stage.exporters()?[0]);
 
     for metric in uses.iter().filter(|metric| !metric.is_served_by(samples)) {
-        let reason = if !is_published_by_client(world.stage.built_ins(), &metric.selector) {
-            "nothing in this run publishes"
-        } else if !is_client_scraped {
+        let is_client_metric = is_published_by_client(world.stage.built_ins(), &metric.selector);
+        if is_client_metric && is_client_scraped {
+            continue;
+        }
+
+        let reason = if is_client_metric {
             "no ServiceMonitor or PodMonitor of the manifests scrapes"
         } else {
-            continue;
+            "nothing in this run publishes"
         };
         let name = metric.selector.name();
         world.record_not_checked(
@@ -487,9 +508,13 @@ async fn the_client_is_scraped(world: &mut World) -> StepResult {
     }
 
     let exporters = world.stage.exporters()?;
+    // A monitor selects some other workload or Service of the manifests, which may be the client.
     if monitors_other_targets(&set, &exporters[0]) {
         return Ok(());
     }
+
+    // There is a further monitor, but it selects nothing here. The client may be deployed from
+    // other manifests.
     if has_monitor_without_exporter(&set, &exporters[0]) {
         let subject = "a client that the monitor selects";
         let text = "the monitor for the cache's client selects nothing in these manifests; check \
@@ -543,14 +568,15 @@ async fn each_alert_can_fire(world: &mut World) -> StepResult {
             None => silent_alerts.push(SimulatedAlert { original, renamed }),
         }
     }
+    // With no alert left to test, the scenario must not count as passed.
     world.require_premise(
         Premise::AtLeastOne("alert on simulated metrics"),
         !silent_alerts.is_empty(),
     );
 
-    // If promtool expects silence, it prints the alerts that fire.
-    let simulation_end = AlertSimulation::CHANGE + AlertSimulation::REST;
-    let expected = AlertExpectation::Silence(simulation_end);
+    // promtool lists alerts only when a test fails. So the test claims that no alert fires, and its
+    // failure shows those that do.
+    let expected = AlertExpectation::Silence(simulation_length());
     for simulation in &simulations {
         if silent_alerts.is_empty() {
             break;
@@ -566,6 +592,11 @@ async fn each_alert_can_fire(world: &mut World) -> StepResult {
         .collect();
     let unknown_labels = unknown_labels_assumption(&world.stage)?;
     Failure::all(failures).map_err(|failure| failure.skipped_if_explained_by(unknown_labels))
+}
+
+/// Returns how long a simulation lasts: the time until its metrics change, and the time after that.
+fn simulation_length() -> Duration {
+    AlertSimulation::CHANGE + AlertSimulation::REST
 }
 
 /// An alert of the manifests, and its copy with a unique name that promtool evaluates.
@@ -642,11 +673,12 @@ async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> StepR
         AlertSimulation::constant(world.stage.built_ins(), &pod_labels, measured, value.into());
 
     let rules = prometheus_rules(&world.stage)?;
+    // Silence proves nothing unless some rule reads the simulated metrics.
     let is_watched = rules.iter().any(|rule| simulation.series().any(|series| rule.reads(series)));
     world.require_premise(Premise::AtLeastOne("alert on simulated metrics"), is_watched);
 
-    let simulation_end = AlertSimulation::CHANGE + AlertSimulation::REST;
-    check_no_alert_fires(&world.stage, &simulation, simulation_end, |_alert| None).await
+    let no_fix = |_alert: &Rule| None;
+    check_no_alert_fires(&world.stage, &simulation, simulation_length(), no_fix).await
 }
 
 declare!(an_alert_fires: ReadsMonitoring);
@@ -681,5 +713,6 @@ async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) ->
         Some(fix_for_early_alert(alert, delay))
     })
     .await?;
+    // Prometheus notices that the delay is over only when it next evaluates the rules.
     check_an_alert_fires(&world.stage, &simulation, &trouble, delay + EVALUATION_INTERVAL).await
 }

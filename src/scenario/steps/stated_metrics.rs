@@ -35,8 +35,8 @@ const MAX_SIMULATED_TIME: Duration = Duration::from_secs(8 * 86_400);
 struct StatedMetrics {
     /// `None` until a step states a metric.
     simulation: Option<AlertSimulation>,
-    /// A `Given` step has stated a value while no later change was known. That value is then
-    /// missing from the time before the change.
+    /// Whether a `Given` value was recorded as the change itself, because the scenario showed no
+    /// later change. That value is then missing from the time before the change.
     lacks_baseline: bool,
 }
 
@@ -58,8 +58,9 @@ async fn state_metric(world: &mut World, series: &str, value: SeriesValue) -> St
         world.stage.read_set(".").await?;
     }
 
-    // A `Given` value is a baseline if another step changes a metric. Otherwise the `Given` values
-    // themselves are the change, from which the time counts.
+    // With `Given the metric "jobs" is 0` and `When the metric "jobs" is 600`, the 0 is the
+    // baseline and the 600 is the change. With only the `Given`, its value is itself the change,
+    // from which the time counts.
     let steps = &world.stage.case.scenario.steps;
     let is_given = steps.role(world.step_index) == StepType::Given;
     let scenario_has_change = steps
@@ -68,6 +69,8 @@ async fn state_metric(world: &mut World, series: &str, value: SeriesValue) -> St
     let is_baseline = is_given && scenario_has_change;
 
     let stated = world.state.get_mut::<StatedMetrics>();
+    // A step that the user wrote in Rust may add a `When` that the scenario does not show. By then
+    // it is too late to make the `Given` value a baseline.
     if !is_given && stated.lacks_baseline {
         return Err(Failure::unprepared_by("the Given that states a metric"));
     }
@@ -98,12 +101,13 @@ fn stated_metrics_and_rules(
         require_alert(&rules, name)?;
     }
 
-    // A stated series replaces the rule that records it.
+    // A step may state a metric that a recording rule would compute. The stated value then counts,
+    // and that rule is dropped.
     rules.retain(|rule| rule.is_alert || !has_metric(&simulation, &rule.name));
     Ok((simulation, rules))
 }
 
-/// Fails unless the rules have an alert of this name.
+/// Fails unless the rules have an alert of this name. `rules` must not be empty.
 fn require_alert(rules: &[Rule], name: &str) -> StepResult {
     let alert_names: BTreeSet<&str> =
         rules.iter().filter(|rule| rule.is_alert).map(|rule| rule.name.as_str()).collect();
@@ -119,13 +123,15 @@ fn require_alert(rules: &[Rule], name: &str) -> StepResult {
 }
 
 /// Fails if the named alert fires on the stated metrics within `time`. Without a name, no alert may
-/// fire. Without a time, the check lasts an hour beyond the longest `for`.
+/// fire. Without a time, the check lasts an hour beyond the longest `for`, which is how long an
+/// alert's condition must hold before it fires.
 async fn check_silence(
     world: &mut World,
     alert_name: Option<&str>,
     time: Option<Duration>,
 ) -> StepResult {
     let (simulation, rules) = stated_metrics_and_rules(world, alert_name)?;
+    // Each of these is an alert together with the series that its query reads.
     let mut alerts = AlertInputs::all(&rules, &simulation);
     require_each_metric_is_read(&alerts, &simulation)?;
 
@@ -134,8 +140,8 @@ async fn check_silence(
     }
     alerts.retain(|inputs| simulation.series().any(|series| inputs.reads(series)));
 
-    let extra_time = AlertSimulation::REST;
-    let time = time.unwrap_or_else(|| longest_for(&alerts).saturating_add(extra_time));
+    let one_hour = AlertSimulation::REST;
+    let time = time.unwrap_or_else(|| longest_for(&alerts).saturating_add(one_hour));
     let firing = firing_alerts(&rules, &alerts, &simulation, time).await?;
     if let Some(alert) = firing.first() {
         return Err(AlertMistake::for_false_alarm(alert, None).into());
@@ -169,8 +175,10 @@ fn longest_for(alerts: &[AlertInputs<'_>]) -> Duration {
         .unwrap_or_default()
 }
 
-/// Reports each silent alert that also reads a metric without a stated value, because its silence
-/// proves nothing. Skips the check if no other alert is left.
+/// Reports each silent alert that also reads a metric without a stated value. For example,
+/// `used / limit > 0.9` can never fire if only `used` is stated, so its silence proves nothing.
+///
+/// Skips the check if that is so for all alerts, or if there is no alert.
 fn report_untested_alerts(
     world: &mut World,
     alert_name: Option<&str>,
@@ -201,7 +209,8 @@ fn report_untested_alerts(
 }
 
 /// Returns the alerts that fire within `time` of the change, and only because of the stated
-/// metrics.
+/// metrics. An alert such as `absent(up)` is left out if no step states `up`, because it would
+/// always fire.
 async fn firing_alerts<'r>(
     rules: &[Rule],
     alerts: &[AlertInputs<'r>],
@@ -224,16 +233,20 @@ async fn firing_alerts<'r>(
         recording_rules.chain(candidates.iter().copied()).cloned().collect();
 
     let simulation = simulation.clone().lasting(time);
-    // If promtool expects silence, it prints the alerts that fire.
+    // promtool only tests expectations. So this test expects silence, and if it fails,
+    // its output lists the alerts that fired.
     let change_time = AlertSimulation::CHANGE;
     let expected = AlertExpectation::Silence(change_time + time);
-    let Some(fired) = run_promtool(&tested_rules, &simulation, expected).await? else {
+    let Some(promtool_output) = run_promtool(&tested_rules, &simulation, expected).await? else {
         return Ok(Vec::new());
     };
 
-    candidates.retain(|alert| has_fired(alert, &fired));
+    // If the failed test names none of the alerts, it has failed for another reason.
+    candidates.retain(|alert| has_fired(alert, &promtool_output));
     if candidates.is_empty() {
-        return Err(Failure::broken(format!("promtool cannot evaluate the rules: {fired}")));
+        return Err(Failure::broken(format!(
+            "promtool cannot evaluate the rules: {promtool_output}"
+        )));
     }
     Ok(candidates)
 }
@@ -271,6 +284,7 @@ declare!(the_alert_fires: ReadsMonitoring);
 async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> StepResult {
     let (simulation, mut rules) = stated_metrics_and_rules(world, Some(&name))?;
     rules.retain(|rule| !rule.is_alert || rule.name == name);
+    // Prometheus evaluates rules only at intervals, so each `for` is extended by the worst delay.
     let delayed_rules = with_worst_case_delays(&rules);
     let alerts = AlertInputs::all(&delayed_rules, &simulation);
     let reads_a_change = alerts
@@ -282,6 +296,7 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
         if reads_a_change {
             return Ok(());
         }
+        // The baseline alone makes the alert fire, so it may have fired before the change.
         return Err(Failure::broken(format!(
             "{name} fires, but no metric that it reads has changed, so its delay is unknown; \
              state the value with When"

@@ -1,8 +1,10 @@
 //! Evaluates the conditions of a step's `Fix` lines, such as `with Sentinels` or
 //! `without a budget`.
 //!
-//! These lines end the doc comment of a step function, and `advice.rs` reports those that apply
-//! when the step fails. A "trait" here is a characteristic of the deployment, and not a Rust trait.
+//! A `Fix` line is advice at the end of a step function's doc comment, such as "Fix without a
+//! budget: Give the Redis pods a `PodDisruptionBudget`". When the step fails, `advice.rs` reports
+//! the lines whose conditions hold. A "trait" here is a characteristic of the deployment, and not a
+//! Rust trait.
 //!
 //! A condition is `with` or `without` and a term. There are three kinds of terms:
 //!
@@ -30,16 +32,19 @@ pub(super) struct DeploymentTraits<'a> {
     pub(super) observed: RunTraits,
 }
 
-/// The facts that only a run can show. The default stands for a scenario without a run.
+/// The facts that only the run can show, which injects the faults and polls Redis. The default
+/// stands for a scenario without a run.
 #[derive(Default)]
 pub(super) struct RunTraits {
     /// A fault has not been healed.
     has_lasting_fault: bool,
     /// The last fault hit the master.
     has_hit_master: bool,
-    /// The last fault hit other pods or their links, and the master's process still runs.
+    /// The last fault hit other pods or their links, and the master's process still runs. An
+    /// example is a Sentinel that is cut off.
     has_running_master: bool,
-    /// The last fault hit only the master and is over, and the master's process still runs.
+    /// The last fault hit only the master and is over, and the master's process still runs. An
+    /// example is a short freeze.
     has_interrupted_master: bool,
     /// The shortest `down-after-milliseconds` of the Sentinels, or 0 without Sentinels.
     down_after_ms: u64,
@@ -131,8 +136,9 @@ impl DeploymentTraits<'_> {
                     && strategy.is_none_or(|strategy| strategy != "Recreate")
             }
             "a budget" => !role.budgets.is_empty(),
-            // An overlay may set `minAvailable` too, and Kubernetes refuses a budget that has both
-            // `minAvailable` and `maxUnavailable`.
+            // Such a budget needs advice of its own. An overlay may set `minAvailable` too, so the
+            // advice to use `maxUnavailable` could give a budget with both, which Kubernetes
+            // refuses.
             "a budget of minAvailable" => role
                 .budgets
                 .iter()

@@ -29,6 +29,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     // The key `start` of the config file may exclude some workloads from the scenario.
     let to_apply = call.without_excluded(loaded)?;
 
+    // The objects are read before and after, to print whether each was created or changed.
     let mut live_before = Vec::new();
     for object in &to_apply {
         live_before.push(call.target.get(&object.key()).await?);
@@ -63,6 +64,7 @@ fn resource_version(object: Option<&Value>) -> Option<&str> {
 /// Warns about everything that the target accepted but does not run or enforce, and stores the
 /// target's report in the call.
 pub(super) async fn report_applied(call: &mut ToolCall, applied: Applied) -> Result<(), CallError> {
+    // These containers are not started, because neither their image nor a substitute is available.
     for skipped in &applied.without_program {
         let warning = format!(
             "Warning: {}: container {} has no program here for {}",
@@ -130,11 +132,14 @@ pub(super) async fn load_objects(
 /// a different one.
 pub(super) fn assign_namespace(object: &mut Object, namespace: &str) -> Result<(), CallError> {
     let current = object.namespace().to_owned();
-    if current.is_empty() || current == namespace {
+    let is_cluster_scoped = current.is_empty();
+    if is_cluster_scoped || current == namespace {
         return Ok(());
     }
 
-    // `places` has the location of each field that is written in the manifest.
+    // Loading has put an object without a namespace into `default`. To distinguish it from one
+    // whose manifest says `namespace: default`, look in `places`, which has only the written
+    // fields.
     let is_defaulted = current == "default" && !object.places.contains_key("/metadata/namespace");
     if is_defaulted {
         object.json["metadata"]["namespace"] = json!(namespace);
@@ -163,11 +168,11 @@ async fn load_kustomization(
 async fn load_files(
     call: &mut ToolCall,
     args: &Args,
-    names: &[&str],
+    paths: &[&str],
 ) -> Result<ManifestSet, CallError> {
     let mut manifest_set = ManifestSet::default();
-    for name in names {
-        for (file, bytes) in read_files(call, args, name).await? {
+    for given_path in paths {
+        for (file, bytes) in read_files(call, args, given_path).await? {
             let text = String::from_utf8(bytes)
                 .map_err(|_| CallError::error(format!("{} is no UTF-8 text", file.display())))?;
             let parsed = ManifestSet::parse(&text, &file).map_err(load_error)?;
@@ -186,27 +191,27 @@ async fn load_files(
 async fn read_files(
     call: &mut ToolCall,
     args: &Args,
-    name: &str,
+    given_path: &str,
 ) -> Result<Vec<(PathBuf, Vec<u8>)>, CallError> {
-    if name == "-" {
+    if given_path == "-" {
         let input = call.read_stdin().await?;
         return Ok(vec![(PathBuf::from("STDIN"), input)]);
     }
 
-    let path = call.cwd.join(name);
+    let path = call.cwd.join(given_path);
     let recursive = args.switch_or("recursive", false)?;
-    let files = list_manifests(&path, recursive).await.map_err(|_| missing_path(name))?;
+    let files = list_manifests(&path, recursive).await.map_err(|_| missing_path(given_path))?;
 
     let mut contents = Vec::new();
     for file in files {
-        let bytes = fs::read(&file).await.map_err(|_| missing_path(name))?;
+        let bytes = fs::read(&file).await.map_err(|_| missing_path(given_path))?;
         contents.push((file, bytes));
     }
     Ok(contents)
 }
 
-fn missing_path(name: &str) -> CallError {
-    CallError::error(format!("the path \"{name}\" does not exist"))
+fn missing_path(given_path: &str) -> CallError {
+    CallError::error(format!("the path \"{given_path}\" does not exist"))
 }
 
 /// Returns the manifests in a folder, sorted by path. If `path` is a file, returns only that.

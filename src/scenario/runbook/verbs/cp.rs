@@ -87,7 +87,18 @@ pub(super) async fn exec_shell_script(
     [first, second]: [&str; 2],
     stdin: &[u8],
 ) -> Result<ExecOutput, CallError> {
+    // The second `sh` becomes `$0`.
     Ok(call.target.exec(container, &["sh", "-c", script, "sh", first, second], stdin).await?)
+}
+
+/// Runs a shell script in the container, with `path` as `$1` and without input.
+pub(super) async fn exec_script_on_path(
+    call: &ToolCall,
+    container: &ContainerRef,
+    script: &str,
+    path: &str,
+) -> Result<ExecOutput, CallError> {
+    exec_shell_script(call, container, script, [path, ""], b"").await
 }
 
 /// Forwards a command's standard error to the caller, and returns its standard output. Fails with
@@ -105,16 +116,15 @@ pub(super) async fn copy_from_container(
     path: &str,
     local: &Path,
 ) -> Result<(), CallError> {
-    let is_folder =
-        exec_shell_script(call, container, "test -d \"$1\"", [path, ""], b"").await?.code == 0;
+    let folder_test = exec_script_on_path(call, container, "test -d \"$1\"", path).await?;
+    let is_folder = folder_test.code == 0;
 
     if is_folder {
-        let output =
-            exec_shell_script(call, container, "cd \"$1\" && tar cf - .", [path, ""], b"").await?;
+        let output = exec_script_on_path(call, container, "cd \"$1\" && tar cf - .", path).await?;
         let archive = checked_stdout(call, output).await?;
         unpack(call, &archive, local).await
     } else {
-        let output = exec_shell_script(call, container, "cat -- \"$1\"", [path, ""], b"").await?;
+        let output = exec_script_on_path(call, container, "cat -- \"$1\"", path).await?;
         let content = checked_stdout(call, output).await?;
         write_file(local, &content, call.umask).await.map_err(|error| open_error(local, &error))
     }
@@ -127,8 +137,9 @@ async fn write_file(path: &Path, content: &[u8], umask: u32) -> io::Result<()> {
         fs::create_dir_all(folder).await?;
     }
 
-    // Create the file for its owner only, and widen the mode afterwards. A backup made under
-    // `umask 077` must be private from its first byte on.
+    // The mode in `open` is reduced by the umask of this process, so a new file gets its final mode
+    // afterwards. Until then only its owner has access, because a backup made under `umask 077`
+    // must be private from its first byte on. An existing file keeps its mode.
     let mode = 0o666 & !umask;
     let existed = fs::try_exists(path).await?;
     let mut file = fs::OpenOptions::new()
@@ -155,6 +166,7 @@ pub(super) async fn copy_to_container(
     path: &str,
 ) -> Result<(), CallError> {
     // If the destination `$1` is a folder, the source goes inside it, under its own name `$2`.
+    // `set --` replaces `$1`, so copying `dump.rdb` to `/data/` writes `/data/dump.rdb`.
     let name = name_at_destination(&local.to_string_lossy()).to_owned();
     let resolve_destination = "if [ -d \"$1\" ]; then set -- \"${1%/}/$2\"; fi; ";
 
@@ -173,8 +185,11 @@ pub(super) async fn copy_to_container(
     Ok(())
 }
 
-/// Returns the name that a source gets inside a destination folder. For `data/.` the name is `.`,
-/// so that the folder's content is copied.
+/// Returns the name that a source gets inside a destination folder: `dump.rdb` for
+/// `backup/dump.rdb`.
+///
+/// For `data/.` the name is `.`, so that the folder's content is copied. A path that ends in `..`
+/// gets the name `.` too, so that nothing lands outside the destination.
 pub(super) fn name_at_destination(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().filter(|part| *part != "..").unwrap_or(".")
 }
@@ -196,6 +211,7 @@ async fn unpack(call: &ToolCall, archive: &[u8], folder: &Path) -> Result<(), Ca
     let folder_error = |error: io::Error| open_error(folder, &error);
     fs::create_dir_all(folder).await.map_err(folder_error)?;
 
+    // `tar` is started through a shell, which sets the umask for it.
     let script = format!(
         "umask {:03o} && exec tar xmf - -C \"$1\" --no-same-owner --no-same-permissions",
         call.umask

@@ -29,24 +29,29 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     }
 
     let mut descriptions = Vec::new();
-    for live in &selected {
-        let mut description = match live.resource.kind {
-            "Pod" => describe_pod(&live.object),
+    for selected_object in &selected {
+        let mut description = match selected_object.resource.kind {
+            "Pod" => describe_pod(&selected_object.object),
             "PersistentVolumeClaim" => {
-                let pods = call.target.list("Pod", Some(namespace(&live.object))).await?;
-                describe_claim(&live.object, &pods)
+                let pods =
+                    call.target.list("Pod", Some(namespace(&selected_object.object))).await?;
+                describe_claim(&selected_object.object, &pods)
             }
-            _ => describe_other(&live.object),
+            _ => describe_other(&selected_object.object),
         };
         if args.switch_or("show-events", true)? {
-            description.push_str(&describe_events(call, live).await?);
+            description.push_str(&describe_events(call, selected_object).await?);
         }
         descriptions.push(description);
     }
     call.write_stdout(descriptions.join("\n\n")).await
 }
 
-/// Builds a text of `Key:   value` lines. Each level of nesting is indented by two more spaces.
+/// Builds a text of `Key:   value` lines.
+///
+/// The first argument of `field`, `line` and `list_heading` is the indent in spaces: 0 for the
+/// object itself, 2 for an item such as a container, 4 for the fields of that item, and 6 for their
+/// details.
 #[derive(Default)]
 struct DescribeWriter {
     text: String,
@@ -73,6 +78,7 @@ impl DescribeWriter {
         self.field(indent, key, if items.is_empty() { "<none>" } else { "" });
     }
 
+    /// Writes the name, and the namespace if the object has one.
     fn name_and_namespace(&mut self, object: &Value) {
         self.field(0, "Name", name(object));
         if !namespace(object).is_empty() {
@@ -213,8 +219,8 @@ fn write_command_and_args(out: &mut DescribeWriter, spec: &Value) {
 /// Writes a container's state with its details. A container without a state is waiting.
 fn write_state(out: &mut DescribeWriter, key: &str, state: &Value) {
     let states = [("running", "Running"), ("terminated", "Terminated"), ("waiting", "Waiting")];
-    let current = states.into_iter().find(|(field, _)| !state[*field].is_null());
-    let Some((field, state_name)) = current else {
+    let current = states.into_iter().find(|(state_field, _)| !state[*state_field].is_null());
+    let Some((state_field, state_name)) = current else {
         out.field(4, key, "Waiting");
         return;
     };
@@ -227,9 +233,9 @@ fn write_state(out: &mut DescribeWriter, key: &str, state: &Value) {
         ("Started", "startedAt"),
         ("Finished", "finishedAt"),
     ];
-    for (title, detail) in details {
-        if let Some(value) = state[field].get(detail) {
-            out.field(6, title, &super::jsonpath::format_json_value(value));
+    for (detail_title, detail_field) in details {
+        if let Some(value) = state[state_field].get(detail_field) {
+            out.field(6, detail_title, &super::jsonpath::format_json_value(value));
         }
     }
 }
@@ -341,20 +347,25 @@ fn describe_other(object: &Value) -> String {
 }
 
 fn keys_and_sizes(data: &Value) -> String {
-    let sizes = texts(data, "")
+    let whole_value = "";
+    let sizes = texts(data, whole_value)
         .into_iter()
         .map(|(key, value)| (key, format!("{} bytes in base64", value.len())));
     format_pairs(&sizes.collect(), ", ")
 }
 
 /// Returns the `Events` section of an object, with the oldest event first.
-async fn describe_events(call: &ToolCall, live: &SelectedObject) -> Result<String, CallError> {
-    let in_namespace = match namespace(&live.object) {
+async fn describe_events(
+    call: &ToolCall,
+    selected_object: &SelectedObject,
+) -> Result<String, CallError> {
+    // The events of an object without a namespace, such as a Node, are searched in all namespaces.
+    let in_namespace = match namespace(&selected_object.object) {
         "" => None,
         own_namespace => Some(own_namespace),
     };
     let mut events = call.target.list("Event", in_namespace).await?;
-    events.retain(|event| is_event_about(event, live));
+    events.retain(|event| is_event_about(event, selected_object));
     if events.is_empty() {
         return Ok(String::from("Events:           <none>\n"));
     }
@@ -369,13 +380,13 @@ async fn describe_events(call: &ToolCall, live: &SelectedObject) -> Result<Strin
 }
 
 /// Whether the event is about this object. An event without a UID matches by kind and name.
-fn is_event_about(event: &Value, live: &SelectedObject) -> bool {
+fn is_event_about(event: &Value, selected_object: &SelectedObject) -> bool {
     let involved = &event["involvedObject"];
     let uid = text(involved, "/uid");
 
-    let kind_matches = text(involved, "/kind") == live.resource.kind;
-    let name_matches = text(involved, "/name") == name(&live.object);
-    let uid_matches = uid.is_empty() || uid == text(&live.object, "/metadata/uid");
+    let kind_matches = text(involved, "/kind") == selected_object.resource.kind;
+    let name_matches = text(involved, "/name") == name(&selected_object.object);
+    let uid_matches = uid.is_empty() || uid == text(&selected_object.object, "/metadata/uid");
     kind_matches && name_matches && uid_matches
 }
 

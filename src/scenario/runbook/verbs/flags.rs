@@ -34,7 +34,7 @@ pub(super) struct Args {
 pub(super) fn split_verb(words: &[String]) -> Result<(String, Vec<String>), CallError> {
     let mut index = 0;
     while let Some(word) = words.get(index).filter(|word| is_flag(word)) {
-        let flag = find_flag(word, &[GLOBAL_FLAGS]).ok_or_else(|| unknown_flag(word, ""))?;
+        let flag = find_flag(word, &[GLOBAL_FLAGS]).ok_or_else(|| unknown_flag(word, None))?;
         let value_is_next_word = flag.takes_value && flag.rest.is_empty();
         index += if value_is_next_word { 2 } else { 1 };
     }
@@ -55,7 +55,8 @@ fn is_flag(word: &str) -> bool {
 struct FlagMatch<'w> {
     long_name: &'static str,
     takes_value: bool,
-    /// The part of the argument after the flag's name.
+    /// The part of the argument after the flag's name: `=web` in `--namespace=web`, `web` in
+    /// `-nweb`, and `t` in `-it`.
     rest: &'w str,
 }
 
@@ -68,38 +69,43 @@ fn find_flag<'w>(word: &'w str, flag_lists: &[&'static str]) -> Option<FlagMatch
 /// Matches an argument against the definition of one flag, such as `output|o=`.
 fn match_flag<'w>(word: &'w str, definition: &'static str) -> Option<FlagMatch<'w>> {
     let names = definition.trim_end_matches('=');
-    let (long_name, short_name) = names.split_once('|').unwrap_or((names, ""));
+    let (long_name, short_name) = match names.split_once('|') {
+        Some((long_name, short_name)) => (long_name, Some(short_name)),
+        None => (names, None),
+    };
 
     let rest = match word.strip_prefix("--") {
         Some(after_dashes) => {
             let rest = after_dashes.strip_prefix(long_name)?;
+            // `--all` must not match `--all-namespaces`.
             let is_whole_name = rest.is_empty() || rest.starts_with('=');
             if !is_whole_name {
                 return None;
             }
             rest
         }
-        None if short_name.is_empty() => return None,
-        None => word.strip_prefix('-')?.strip_prefix(short_name)?,
+        None => word.strip_prefix('-')?.strip_prefix(short_name?)?,
     };
     Some(FlagMatch { long_name, takes_value: definition.ends_with('='), rest })
 }
 
-/// Returns the error for a flag that the built-in `kubectl` lacks. `verb` is empty for a flag that
+/// Returns the error for a flag that the built-in `kubectl` lacks. `verb` is `None` for a flag that
 /// comes before the verb.
-fn unknown_flag(word: &str, verb: &str) -> CallError {
+fn unknown_flag(word: &str, verb: Option<&str>) -> CallError {
     let flag = word.split_once('=').map_or(word, |(flag, _)| flag);
-    let unsupported_flag =
-        if verb.is_empty() { flag.to_owned() } else { format!("{flag} of kubectl {verb}") };
+    let unsupported_flag = match verb {
+        Some(verb) => format!("{flag} of kubectl {verb}"),
+        None => flag.to_owned(),
+    };
     CallError::Unsupported {
         what: unsupported_flag,
         instead: String::from("leave it out, or do it in a step"),
     }
 }
 
-fn unknown_docker_flag(word: &str, command: &str) -> CallError {
+fn unknown_docker_flag(word: &str, program_and_verb: &str) -> CallError {
     CallError::refused(
-        format!("{command} {word}"),
+        format!("{program_and_verb} {word}"),
         "this flag is not supported in a procedure; leave it out",
     )
 }
@@ -119,22 +125,32 @@ impl Args {
         words: &[String],
         flags: &'static str,
     ) -> Result<Self, CallError> {
-        let unknown = |word: &str| unknown_flag(word, verb);
-        Self::parse_with(verb, words, &[flags, GLOBAL_FLAGS], FlagPosition::Anywhere, unknown)
+        let unknown_flag_error = |word: &str| unknown_flag(word, Some(verb));
+        Self::parse_with(
+            verb,
+            words,
+            &[flags, GLOBAL_FLAGS],
+            FlagPosition::Anywhere,
+            unknown_flag_error,
+        )
     }
 
-    /// Parses the arguments of a Docker command. If it `takes_command`, its flags end at the first
-    /// argument that is not a flag.
+    /// Parses the arguments of a Docker verb.
+    ///
+    /// A verb that `takes_command`, such as `exec`, has its flags end at the first other argument.
+    /// So in `docker exec redis redis-cli -n 1`, the `-n` is left to `redis-cli`.
     pub(super) fn parse_docker(
-        command: &str,
+        program_and_verb: &str,
         words: &[String],
         flags: &'static str,
         takes_command: bool,
     ) -> Result<Self, CallError> {
         let position = if takes_command { FlagPosition::Leading } else { FlagPosition::Anywhere };
-        let unknown = |word: &str| unknown_docker_flag(word, command);
-        let mut args = Self::parse_with(command, words, &[flags], position, unknown)?;
+        let unknown_flag_error = |word: &str| unknown_docker_flag(word, program_and_verb);
+        let mut args =
+            Self::parse_with(program_and_verb, words, &[flags], position, unknown_flag_error)?;
 
+        // For Docker, `--` only ends the flags. The words after it are ordinary arguments.
         if let Some(after_dashes) = args.command.take() {
             args.positional.extend(after_dashes);
         }
@@ -146,13 +162,14 @@ impl Args {
         Self { positional: words.to_vec(), ..Self::default() }
     }
 
-    /// `unknown` builds the error for a flag that is in none of the lists.
+    /// Parses the arguments of either program. `unknown_flag_error` builds the error for a flag
+    /// that is in none of the lists.
     fn parse_with(
         verb: &str,
         words: &[String],
         flag_lists: &[&'static str],
         position: FlagPosition,
-        unknown: impl Fn(&str) -> CallError,
+        unknown_flag_error: impl Fn(&str) -> CallError,
     ) -> Result<Self, CallError> {
         let mut args = Self {
             verb: verb.to_owned(),
@@ -168,7 +185,7 @@ impl Args {
             }
 
             if is_flag(word) {
-                args.add_flags(word, &mut remaining, flag_lists, &unknown)?;
+                args.add_flags(word, &mut remaining, flag_lists, &unknown_flag_error)?;
             } else {
                 args.positional.push(word.clone());
                 if position == FlagPosition::Leading {
@@ -187,20 +204,25 @@ impl Args {
         word: &str,
         remaining: &mut slice::Iter<'_, String>,
         flag_lists: &[&'static str],
-        unknown: impl Fn(&str) -> CallError,
+        unknown_flag_error: impl Fn(&str) -> CallError,
     ) -> Result<(), CallError> {
         let mut word = word.to_owned();
         loop {
             let FlagMatch { long_name, takes_value, rest } =
-                find_flag(&word, flag_lists).ok_or_else(|| unknown(&word))?;
+                find_flag(&word, flag_lists).ok_or_else(|| unknown_flag_error(&word))?;
 
-            let missing = || CallError::error(format!("flag needs an argument: {word}"));
+            let missing_value_error =
+                || CallError::error(format!("flag needs an argument: {word}"));
             let value = match rest.strip_prefix('=') {
+                // `--namespace=web`
                 Some(value) => value,
+                // `--namespace web`
                 None if takes_value && rest.is_empty() => {
-                    remaining.next().map(String::as_str).ok_or_else(missing)?
+                    remaining.next().map(String::as_str).ok_or_else(missing_value_error)?
                 }
+                // `-nweb`
                 None if takes_value => rest,
+                // A switch, such as `--all`.
                 None => "true",
             };
             self.flags.push((long_name, value.to_owned()));
@@ -210,6 +232,7 @@ impl Args {
             if rest_is_value || rest.is_empty() {
                 return Ok(());
             }
+            // Go on with the rest of the group: `-it` becomes `-t`.
             word = format!("-{rest}");
         }
     }
@@ -269,7 +292,7 @@ impl Args {
         })
     }
 
-    /// Returns the value of `--namespace`, or `default` if it is not given.
+    /// Returns the value of `--namespace`. Without that flag, it is the namespace named `default`.
     pub(super) fn namespace(&self) -> &str {
         self.value("namespace").unwrap_or("default")
     }

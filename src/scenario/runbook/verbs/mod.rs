@@ -54,7 +54,8 @@ use tokio::sync::mpsc;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ContainerEffects {
     pub(crate) stopped: Vec<ContainerRef>,
-    /// The containers that the call started after it stopped the others.
+    /// The containers that no longer count as stopped, because the call has started or removed
+    /// them. After a restart, a container is in both lists, and this one counts.
     pub(crate) started: Vec<ContainerRef>,
     /// The Compose services in whose containers the call ran a command.
     pub(crate) entered: Vec<ObjectKey>,
@@ -73,7 +74,8 @@ pub(super) struct ToolCall {
     pub(super) output: mpsc::Sender<(FrameTag, Vec<u8>)>,
     /// Chunks of standard input. The input ends with an empty chunk or when the channel closes.
     pub(super) input: mpsc::Receiver<Vec<u8>>,
-    /// The target's report on the objects that the call applied.
+    /// The target's report on the objects that the call applied. A verb also records here where it
+    /// has behaved differently from the real tool.
     pub(super) applied: Applied,
     /// The containers that the call has stopped, started or entered.
     pub(super) container_effects: ContainerEffects,
@@ -95,8 +97,8 @@ impl ToolCall {
         }
     }
 
-    /// Fails if the label selector matches only excluded workloads. The command would otherwise
-    /// succeed and do nothing.
+    /// Fails if the label selector matches only excluded workloads. A command such as
+    /// `kubectl delete pod -l app=web` would otherwise succeed and do nothing.
     fn check_selector(&self, selector: &str) -> Result<(), CallError> {
         let selector = selector::ObjectSelector::parse(selector)?;
 
@@ -108,21 +110,25 @@ impl ToolCall {
             }
         }
 
+        // Only the failure matters here, and not the remaining workloads.
         self.without_excluded(selected)?;
         Ok(())
     }
 
-    /// Removes the excluded workloads from the objects. Fails if that removes every workload.
+    /// Removes the excluded workloads from the objects. Fails if the objects have workloads, and
+    /// all of them are excluded.
     fn without_excluded(&self, objects: Vec<Object>) -> Result<Vec<Object>, CallError> {
         let (excluded, remaining): (Vec<Object>, Vec<Object>) =
             objects.into_iter().partition(|object| self.is_excluded(object));
-        if !remaining.iter().any(Object::starts_pods) {
-            self.check_not_excluded(&excluded)?;
+        let has_remaining_workload = remaining.iter().any(Object::starts_pods);
+        if !has_remaining_workload && let Some(object) = excluded.first() {
+            return Err(CallError::Refused(not_started_message(&object.report_name())));
         }
         Ok(remaining)
     }
 
-    /// Sends a frame to the caller.
+    /// Sends one message, a "frame", to the caller. Its tag says what the bytes are, such as
+    /// standard output.
     async fn send_frame(&self, tag: FrameTag, bytes: Vec<u8>) -> Result<(), CallError> {
         self.output.send((tag, bytes)).await.map_err(|_| CallError::CallerGone)
     }
@@ -224,6 +230,7 @@ pub(super) async fn run_tool(
                 "it would act on this machine; use it only before `docker` or `kubectl`",
             )),
         },
+        // A client such as `redis-cli` may only print its version, which reaches no server.
         Some(BuiltInTool::RedisClient) if words == ["--version"] => {
             call.print_line(format!("{program} of redis-conformance")).await
         }
@@ -298,14 +305,18 @@ fn parse(words: &[String]) -> Result<(String, Args), CallError> {
     {
         rollout::require_subcommand(subcommand)?;
     }
+    // The format is parsed here only to fail if it is not supported.
     if verb == "get" {
         print::OutputFormat::parse(args.value("output"))?;
     }
     Ok((verb, args))
 }
 
-/// Returns the reason that the built-in `kubectl` does not support these arguments from a script.
-/// An argument with a shell variable is not reported, because its value is unknown.
+/// Checks a `kubectl` command of a script without running it. Returns the reason if the built-in
+/// `kubectl` does not support it.
+///
+/// An argument with a shell variable, as in `kubectl $VERB`, is not reported, because its value is
+/// unknown.
 pub(super) fn refusal_by_kubectl(words: &[String]) -> Option<String> {
     match parse(words) {
         Err(CallError::Unsupported { what, instead }) if !what.contains('$') => {

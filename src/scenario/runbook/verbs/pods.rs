@@ -1,5 +1,5 @@
-//! Finds the pod and the container that a command line names, as `POD`, `pod/NAME` or
-//! `deploy/NAME`. Also computes the `STATUS` column of `kubectl get pods`.
+//! Finds the pod and the container that a command line of the built-in `kubectl` names, as `POD`,
+//! `pod/NAME` or `deploy/NAME`. Also computes the `STATUS` column of `kubectl get pods`.
 
 use super::{
     CallError, ToolCall,
@@ -25,22 +25,22 @@ pub(super) async fn find_pod(
 ) -> Result<Value, CallError> {
     let (kind, object_name) = argument.split_once('/').unwrap_or(("pod", argument));
     let resource = kinds::resolve(kind)?;
-    let named = get_live_object(call, resource, namespace, object_name).await?;
+    let named_object = get_live_object(call, resource, namespace, object_name).await?;
     if resource.kind == "Pod" {
-        return Ok(named.object);
+        return Ok(named_object.object);
     }
 
-    let pod_selector = &named.object["spec"]["selector"];
+    let pod_selector = &named_object.object["spec"]["selector"];
     let mut pods = call.target.list("Pod", Some(namespace)).await?;
     pods.retain(|pod| match resource.kind {
         // A Service's selector is a plain map of labels. That of a workload is a `LabelSelector`.
         "Service" => selector::selects(pod_selector, labels(pod)),
-        "Job" => pod_belongs_to(pod, &named.key()),
+        "Job" => pod_belongs_to(pod, &named_object.key()),
         _ => selector::matches(pod_selector, labels(pod)),
     });
 
     pods.into_iter().min_by_key(preference).ok_or_else(|| {
-        CallError::error(format!("cannot attach to or find pods of {}", named.label()))
+        CallError::error(format!("cannot attach to or find pods of {}", named_object.label()))
     })
 }
 
@@ -48,6 +48,7 @@ pub(super) async fn find_pod(
 fn preference(pod: &Value) -> (bool, bool, String) {
     let is_ready = has_true_condition(pod, "Ready");
     let is_running = text(pod, "/status/phase") == "Running";
+    // `false` sorts before `true`.
     (!is_ready, !is_running, name(pod).to_owned())
 }
 
@@ -61,7 +62,7 @@ pub(super) async fn choose_container(
 ) -> Result<ContainerRef, CallError> {
     let containers = container_names(pod, "/spec/containers");
     let init_containers = container_names(pod, "/spec/initContainers");
-    let annotated = text(pod, DEFAULT_CONTAINER);
+    let annotated_default = text(pod, DEFAULT_CONTAINER);
 
     let chosen = if let Some(requested) = requested {
         if !containers.contains(&requested) && !init_containers.contains(&requested) {
@@ -71,8 +72,8 @@ pub(super) async fn choose_container(
             )));
         }
         requested
-    } else if containers.contains(&annotated) {
-        annotated
+    } else if containers.contains(&annotated_default) {
+        annotated_default
     } else {
         let Some(&first) = containers.first() else {
             return Err(CallError::error(format!("pod {} has no container", name(pod))));
@@ -121,7 +122,8 @@ pub(super) fn display_status(pod: &Value) -> String {
         .find_map(waiting_or_termination_reason)
         .unwrap_or_else(|| reason_or_phase(pod).to_owned());
 
-    // A pod has not completed while another of its containers still runs.
+    // `status` may come from a single container. If a helper container has exited with `Completed`
+    // while Redis still runs beside it, the pod as a whole has not completed.
     if status == "Completed" && containers.iter().any(is_running_and_ready) {
         return String::from(if has_true_condition(pod, "Ready") { "Running" } else { "NotReady" });
     }
@@ -140,6 +142,7 @@ fn reason_or_phase(pod: &Value) -> &str {
 /// init container.
 fn init_status(pod: &Value) -> Option<String> {
     let statuses = list(pod, "/status/initContainerStatuses");
+    // Init containers run in order, so all those before the blocking one are done.
     let index = statuses.iter().position(blocks_initialization)?;
     let blocking = &statuses[index];
 
@@ -154,8 +157,9 @@ fn init_status(pod: &Value) -> Option<String> {
     }
 }
 
-/// Whether the pod still waits for this init container. It does not if the container has succeeded,
-/// or if it is marked as started, as a running sidecar is.
+/// Whether the pod still waits for this init container. The pod waits until an ordinary init
+/// container has exited with code 0, and until a sidecar is marked as `started`. A sidecar is an
+/// init container that keeps running.
 fn blocks_initialization(status: &Value) -> bool {
     let has_succeeded = status.pointer("/state/terminated").is_some()
         && number(status, "/state/terminated/exitCode") == 0;

@@ -58,11 +58,14 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
 }
 
 async fn restart(call: &ToolCall, workload: &SelectedObject) -> Result<(), CallError> {
-    // The annotation has a resolution of one second. Writing the same value would restart nothing.
+    // The timestamp has whole seconds. A second restart within the same second would write the same
+    // annotation again, which restarts nothing.
     let now = time::in_seconds(SystemTime::now());
+    // A JSON pointer writes a `/` within a key as `~1`.
     let pointer =
         format!("/spec/template/metadata/annotations/{}", RESTARTED_AT.replace('/', "~1"));
-    if text(&workload.object, &pointer) == now {
+    let last_restart = text(&workload.object, &pointer);
+    if last_restart == now {
         return Err(CallError::error(
             "if restart has already been triggered within the past second, please wait before \
              attempting to trigger another",
@@ -90,10 +93,12 @@ async fn follow_rollout(
     workload: &SelectedObject,
 ) -> Result<(), CallError> {
     let key = workload.key();
+    // As in `kubectl`, `--timeout=0` asks for no timeout.
     let timeout =
         args.duration("timeout")?.filter(|timeout| !timeout.is_zero()).unwrap_or(LONGEST_WAIT);
     let watch = args.switch_or("watch", true)?;
 
+    // The polls share the message that was printed last, so that none of them repeats it.
     let last_message = Mutex::new(String::new());
     let poll = || poll_rollout(call, &key, watch, &last_message);
     // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
@@ -104,7 +109,8 @@ async fn follow_rollout(
     }
 }
 
-/// Checks the rollout once, and prints its message if that differs from `last_message`.
+/// Checks the rollout once, and prints its message if that differs from `last_message`. Returns
+/// `Look::NotYet` to ask for another poll, and `Look::Ready` to end the wait.
 async fn poll_rollout(
     call: &ToolCall,
     key: &ObjectKey,

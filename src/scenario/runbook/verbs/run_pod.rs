@@ -60,7 +60,8 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     // The pod is removed even if its command fails.
     let result = attach_to_pod(call, &args, &key).await;
     if remove && let Some(object) = call.target.get(&key).await? {
-        call.target.delete(&key, None).await?;
+        let grace_period_override = None;
+        call.target.delete(&key, grace_period_override).await?;
         if !args.switch_or("quiet", false)? {
             call.print_line(format!("pod \"{name}\" deleted")).await?;
         }
@@ -84,9 +85,11 @@ fn pod_manifest(args: &Args, key: &ObjectKey, image: &str) -> Result<Value, Call
 fn container_spec(args: &Args, name: &str, image: &str) -> Result<Value, CallError> {
     let mut container = json!({ "name": name, "image": image });
 
-    if let Some(command) = args.command.as_ref().filter(|command| !command.is_empty()) {
+    // `args.command` holds the words after `--`. They replace the image's entrypoint if the flag
+    // `--command` is set, and are passed to that entrypoint otherwise.
+    if let Some(words) = args.command.as_ref().filter(|words| !words.is_empty()) {
         let field = if args.switch_or("command", false)? { "command" } else { "args" };
-        container[field] = json!(command);
+        container[field] = json!(words);
     }
 
     let mut env = Vec::new();
@@ -144,12 +147,15 @@ async fn attach_to_pod(call: &ToolCall, args: &Args, key: &ObjectKey) -> Result<
 
     let reason = text(terminated, "/reason");
     call.warn(format!("pod {}/{} terminated ({reason})", key.namespace, key.name)).await?;
+    // The failure has just been printed, so the error only passes on the exit code.
     exit_code_to_result(i32::try_from(code).unwrap_or(i32::MAX))
         .map_err(|error| CallError::Silent(error.code()))
 }
 
-/// Returns the log of the process whose termination `status_at_end` shows. The container may have
-/// been restarted since.
+/// Returns the log of the process whose termination `status_at_end` shows.
+///
+/// The container may restart at any time, as it does under the policy `Always`. The wanted log is
+/// then that of its previous instance, as with `kubectl logs --previous`.
 async fn terminated_log(
     call: &ToolCall,
     key: &ObjectKey,
@@ -161,16 +167,19 @@ async fn terminated_log(
         pod: key.name.clone(),
         container: key.name.clone(),
     };
-    let is_from_previous_start = status_at_end.pointer("/state/terminated").is_none();
-    let mut log = call.target.logs(&container, is_from_previous_start).await?;
+    // A restart moves the termination from `state` to `lastState`.
+    let wants_previous_log = status_at_end.pointer("/state/terminated").is_none();
+    let log = call.target.logs(&container, wants_previous_log).await?;
 
-    // If the container was restarted in the meantime, we have read the log of the new process.
+    // This condition accepts any status, so the call only reads the current one.
     let status_now = wait_for_status(call, key, timeout, "to be there", |_| true).await?;
-    let was_restarted =
+    let has_restarted_since =
         number(&status_now, "/restartCount") > number(status_at_end, "/restartCount");
-    if !is_from_previous_start && was_restarted {
+
+    // After a restart in the meantime, the current log may already be that of the new process.
+    if has_restarted_since && !wants_previous_log {
         let previous = true;
-        log = call.target.logs(&container, previous).await?;
+        return Ok(call.target.logs(&container, previous).await?);
     }
     Ok(log)
 }

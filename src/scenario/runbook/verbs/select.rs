@@ -1,5 +1,5 @@
-//! Finds the objects that a `kubectl` command line selects: `KIND`, `KIND NAME…` or `KIND/NAME…`,
-//! with `-l`, `-A` and `--field-selector`.
+//! Finds the objects that a command line of the built-in `kubectl` selects: `KIND`, `KIND NAME…` or
+//! `KIND/NAME…`, with `-l`, `-A` and `--field-selector`.
 
 use super::{
     CallError, ToolCall,
@@ -77,7 +77,8 @@ fn parse_kind_and_name(word: &str) -> Result<(&'static Resource, String), CallEr
     }
 }
 
-/// Like [`parse_query`], but a kind without names needs a selector or `--all`.
+/// Like [`parse_query`], but a kind without names needs a selector or `--all`. So
+/// `pods -l app=redis` and `pods --all` are accepted, and `pods` alone is refused.
 pub(super) fn parse_narrowed_query(args: &Args) -> Result<ObjectQuery, CallError> {
     let has_selector = args.value("selector").is_some() || args.value("field-selector").is_some();
     let allows_kinds = has_selector || args.switch_or("all", false)?;
@@ -139,6 +140,7 @@ pub(super) async fn find_objects(
             for (resource, name) in names {
                 match get_live_object(call, resource, args.namespace(), &name).await {
                     Ok(object) => selected.push(object),
+                    // `get_live_object` returns a plain message only if the object does not exist.
                     Err(not_found @ CallError::Message(_)) => missing.push(not_found),
                     Err(other) => return Err(other),
                 }
@@ -146,9 +148,12 @@ pub(super) async fn find_objects(
         }
         ObjectQuery::Kinds(resources) => {
             for resource in resources {
-                let is_one_namespace = resource.is_namespaced() && !all_namespaces;
-                let only_namespace = is_one_namespace.then(|| args.namespace());
-                let mut objects = call.target.list(resource.kind, only_namespace).await?;
+                let namespace_filter = if resource.is_namespaced() && !all_namespaces {
+                    Some(args.namespace())
+                } else {
+                    None
+                };
+                let mut objects = call.target.list(resource.kind, namespace_filter).await?;
 
                 if let Some(labels) = &labels {
                     objects.retain(|object| labels.matches_labels(object));

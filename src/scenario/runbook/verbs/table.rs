@@ -51,6 +51,8 @@ impl TableOptions {
         let object = &selected.object;
         let mut row = cells_of(selected.resource.kind, object, self.wide);
 
+        // Turns `redis-0` into `pod/redis-0`. The cell is found by its text, so a row that does not
+        // show the plain name, such as that of an event, stays as it is.
         if self.show_kind
             && let Some((_, name_cell)) = row.iter_mut().find(|(_, cell)| cell == name(object))
         {
@@ -89,7 +91,7 @@ fn column_width(rows: &[Vec<String>], column: usize) -> usize {
 
 /// Returns all cells that `kubectl` shows for an object of this kind.
 fn cells_of(kind: &str, object: &Value, wide: bool) -> Cells {
-    // Only events have no columns for name and age.
+    // The tables of all other kinds have the columns `NAME` and `AGE`.
     if kind == "Event" {
         return event_cells(object);
     }
@@ -156,6 +158,8 @@ fn kind_specific_cells(kind: &str, object: &Value) -> Cells {
 }
 
 fn pod_cells(pod: &Value) -> Cells {
+    // `READY` counts the main containers and the sidecars, which are init containers that keep
+    // running.
     let statuses = ContainerStatus::long_running(pod);
     let sidecars = statuses.clone().filter(|status| status.kind == ContainerKind::Sidecar).count();
     let ready = statuses.filter(|status| status.ready).count();
@@ -240,6 +244,7 @@ fn claim_cells(claim: &Value) -> Cells {
 fn volume_cells(volume: &Value) -> Cells {
     let claim_namespace = text(volume, "/spec/claimRef/namespace");
     let claim_name = text(volume, "/spec/claimRef/name");
+    // For a volume without a claim this is only `/`, which is trimmed to an empty cell below.
     let claim = format!("{claim_namespace}/{claim_name}");
 
     vec![

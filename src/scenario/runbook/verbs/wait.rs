@@ -26,7 +26,8 @@ pub(super) enum WaitCondition {
     Deleted,
     /// `create`.
     Created,
-    /// `condition=KIND[=STATUS]`.
+    /// `condition=KIND[=STATUS]`, as in `condition=Ready=False`. `kind` is the `type` of an entry
+    /// in the object's `status.conditions`.
     Condition { kind: String, status: String },
     /// `jsonpath=PATH[=VALUE]`. If `wanted` is `None`, the path may have any value.
     Path { template: JsonPathTemplate, wanted: Option<String> },
@@ -68,7 +69,8 @@ impl WaitCondition {
 
 /// Splits `PATH[=VALUE]`.
 fn split_path_and_value(expression: &str) -> (&str, Option<&str>) {
-    // A filter contains equals signs too, so the value of a path in braces begins after the braces.
+    // The first `=` may belong to a filter, as in `{.status.conditions[?(@.type=="Ready")]}`. So if
+    // the path is in braces, look for the value only after them.
     if let Some(brace) = expression.rfind('}') {
         return (&expression[..=brace], expression[brace + 1..].strip_prefix('='));
     }
@@ -104,6 +106,7 @@ fn path_mismatch(
         [value] => *value,
         _ => return Err(CallError::error("given jsonpath expression matches more than one value")),
     };
+    // If no particular value is wanted, it is enough that the path exists.
     let Some(wanted) = wanted else { return Ok(None) };
 
     let is_scalar = !value.is_object() && !value.is_array();
@@ -123,21 +126,25 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     let timeout = args.duration("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
     let deadline = Instant::now() + timeout;
 
-    // Objects that do not exist yet cannot be selected below, so wait for them by name first.
     let query = select::parse_narrowed_query(&args)?;
+
+    // With `--for=create pod/redis-0`, the pod may not exist yet, and `find_objects` below would
+    // report it as missing. So wait for it by name first.
     if matches!(goal, WaitCondition::Created)
         && let ObjectQuery::Names(names) = query
     {
         for (resource, name) in names {
             let key = resource.key(args.namespace(), &name);
-            // The uid matters only when waiting for a deletion.
+            // The object has no uid yet. Only a wait for a deletion would read it.
             let uid = "";
             wait_or_report_timeout(call, &goal, resource, &key, uid, timeout).await?;
         }
     }
 
     let (objects, missing) = select::find_objects(call, &args, &args.positional).await?;
-    if !matches!(goal, WaitCondition::Deleted) {
+    // A missing object satisfies `--for=delete`, and is an error for every other goal.
+    let objects_must_exist = !matches!(goal, WaitCondition::Deleted);
+    if objects_must_exist {
         if let Some(not_found) = missing.into_iter().next() {
             return Err(not_found);
         }
@@ -186,8 +193,11 @@ async fn wait_or_report_timeout(
     }
 }
 
-/// Waits until an object meets the goal. An object also counts as deleted if one with the same name
-/// and another `uid` has replaced it.
+/// Waits until an object meets the goal.
+///
+/// `uid` is that of the object when the wait began. The object also counts as deleted if its name
+/// has another uid by now. For example, a `StatefulSet` may recreate `redis-0` before any poll sees
+/// that it is gone.
 pub(super) async fn wait_for_object(
     call: &ToolCall,
     goal: &WaitCondition,
@@ -202,6 +212,8 @@ pub(super) async fn wait_for_object(
         .await
 }
 
+/// Checks the object once. Returns `Look::Ready` if it meets the goal, and otherwise `Look::NotYet`
+/// with the reason.
 async fn poll_goal(
     call: &ToolCall,
     goal: &WaitCondition,

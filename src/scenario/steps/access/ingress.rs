@@ -1,8 +1,11 @@
 //! Explains why the NetworkPolicies keep a pod from Redis, or which rule lets it in.
 //!
 //! This module makes no connection. It compares the pod with the ingress rules in the manifests, so
-//! that a failure can name the line to change. A peer is an item in the `from` list of such a rule,
-//! and a term is one requirement, such as a port or a label.
+//! that a failure can name the line to change.
+//!
+//! A peer is an item in the `from` list of such a rule. An entry is one way in: a peer together
+//! with the ports of its rule, or a rule without peers. A term is one requirement of an entry, such
+//! as a port or a label.
 
 use crate::{
     manifest::{
@@ -28,14 +31,14 @@ pub(super) struct IngressAttempt<'a> {
     pub(super) port: u16,
 }
 
-/// One entry in the `from` list of an ingress rule, or a rule without such entries.
+/// One peer in the `from` list of an ingress rule, or a rule without peers.
 struct IngressEntry<'a> {
     policy: &'a Object,
     /// The JSON pointer to the rule.
     rule_pointer: String,
-    /// The JSON pointer to the entry, or to the rule if that has no entries.
+    /// The JSON pointer to the peer, or to the rule if that has no peers.
     pointer: String,
-    /// `None` for a rule without entries, which admits every pod.
+    /// `None` for a rule without peers, which admits every pod.
     peer: Option<&'a Value>,
 }
 
@@ -57,22 +60,21 @@ impl<'a> IngressAttempt<'a> {
     /// Returns the failure for a connection that was blocked. It lists the unmet terms of the
     /// entries that come closest to admitting the connection.
     pub(super) fn blocked_failure(&self, message: &str) -> Failure {
-        let title = format!(
+        let fallback_title = format!(
             "a NetworkPolicy keeps a pod of {} from port {} of Redis",
             self.namespace, self.port
         );
-        // The message replaces this title only if it is valid as a title.
-        self.explain_blocked(message).titled(&title).titled(message)
+        with_title(self.explain_blocked(message), message, &fallback_title)
     }
 
     /// Returns the failure for a connection that should have been blocked. It lists the entries
     /// that admit the connection.
     pub(super) fn admitted_failure(&self, message: &str) -> Failure {
-        let title = format!(
+        let fallback_title = format!(
             "no NetworkPolicy keeps a pod of {} from port {} of Redis",
             self.namespace, self.port
         );
-        self.explain_admitted(message).titled(&title).titled(message)
+        with_title(self.explain_admitted(message), message, &fallback_title)
     }
 
     fn explain_blocked(&self, message: &str) -> Failure {
@@ -88,6 +90,7 @@ impl<'a> IngressAttempt<'a> {
                     .fixed_by(self.advise_new_rule());
             }
             [terms] => join_distinct_fixes(terms),
+            // Several entries are equally close, so it is not clear which one to correct.
             _ => self.advise_new_rule(),
         };
 
@@ -132,7 +135,11 @@ impl<'a> IngressAttempt<'a> {
 
         let entries = self.admitting_entries();
         let failures = entries.iter().map(|entry| entry.explain_admission(message));
-        Failure::all(failures).err().unwrap_or_else(|| Failure::violated(message))
+        match Failure::all(failures) {
+            Err(combined) => combined,
+            // No entry admits the connection, so there is no line to point at.
+            Ok(()) => Failure::violated(message),
+        }
     }
 
     /// Identifies the entries that admit the connection.
@@ -144,8 +151,11 @@ impl<'a> IngressAttempt<'a> {
         ids
     }
 
-    /// Whether the connection is admitted only because of the `name` label that the test run gave
-    /// the client's namespace when it created it.
+    /// Whether the connection is admitted only because of a label that the test run added.
+    ///
+    /// If no manifest declares the client's namespace, such as `shop`, the run creates it with the
+    /// label `name: shop`, by which old policies select namespaces. Kubernetes does not add that
+    /// label, so the same connection may be blocked in production.
     pub(super) fn needs_added_label(&self) -> bool {
         let has_namespace_manifest = self.index.named("Namespace", "", self.namespace).is_some();
         let admitting = self.admitting_entries();
@@ -160,12 +170,13 @@ impl<'a> IngressAttempt<'a> {
             namespace_labels: Some(&no_labels),
             spec: &Value::Null,
         };
-        admitting.iter().all(|entry| match entry.peer {
+        let is_admitted_without_label = admitting.iter().any(|entry| match entry.peer {
             Some(peer) => {
-                !client_without_label.peer_mismatches(peer, entry.policy.namespace()).is_empty()
+                client_without_label.peer_mismatches(peer, entry.policy.namespace()).is_empty()
             }
-            None => false,
-        })
+            None => true,
+        });
+        !is_admitted_without_label
     }
 
     fn advise_new_rule(&self) -> String {
@@ -249,7 +260,8 @@ impl<'a> IngressAttempt<'a> {
     }
 
     /// Returns the labels of the client's namespace: those in the manifests, or else those that the
-    /// run created it with.
+    /// run created it with. The run adds the label `name` only to a namespace that it creates for a
+    /// client, and not to that of Redis.
     fn namespace_labels(&self) -> Map<String, Value> {
         match self.index.named("Namespace", "", self.namespace) {
             Some(namespace) => json::labels(&namespace.json).clone(),
@@ -329,6 +341,13 @@ impl IngressEntry<'_> {
             place: self.policy.place_of(pointer),
         }
     }
+}
+
+/// Makes `message` the title of the failure, or `fallback` if the message is not valid as a title,
+/// for example because it is too long.
+fn with_title(failure: Failure, message: &str, fallback: &str) -> Failure {
+    // `titled` ignores a text that is not valid, and then keeps the earlier title.
+    failure.titled(fallback).titled(message)
 }
 
 /// Joins the fixes of the terms. Several labels may need the same fix, which is then given once.

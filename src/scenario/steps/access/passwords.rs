@@ -54,6 +54,9 @@ struct PasswordSource {
 }
 
 /// Orders the keys of Secrets, so that the one most likely to hold the password comes first.
+///
+/// `false` sorts before `true`, so `redis-password` comes before `sentinel-password`, and both come
+/// before `username`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SecretKeyRank {
     lacks_password_name: bool,
@@ -80,9 +83,11 @@ impl ScenarioStage {
             candidates.extend(secret_entries_holding(&manifests, &password));
         }
 
+        // If the configuration shows the real password, keep only the entries with that value.
+        // Before Redis runs, it may show a placeholder that a script replaces, as in `requirepass
+        // REPLACE_ME`. Comparing with that would drop every candidate.
         if let Some(configured) = redis.password.and_then(|password| password.value) {
             let configured = configured.trim();
-            // Before Redis runs, `requirepass` may be a placeholder that a script replaces.
             let are_manifests_applied = self.applied().is_ok();
             let is_real_password = are_manifests_applied
                 || candidates.iter().any(|candidate| candidate.value == configured);
@@ -92,7 +97,7 @@ impl ScenarioStage {
         }
 
         // Put the likeliest candidate first. The others may be a user's name, a certificate, the
-        // Sentinels' password, or a file that quotes the password.
+        // Sentinels' password, or a file that quotes the password and is therefore longer.
         candidates.sort_by_key(|candidate| (candidate.rank(), candidate.value.len()));
         let Some(best) = candidates.first() else {
             return Err(Failure::violated("the password comes from no Secret")
@@ -100,6 +105,8 @@ impl ScenarioStage {
                 .fixed_by("Take the password from a Secret."));
         };
 
+        // Two entries of equal rank, such as `app-password` and `admin-password`, leave the choice
+        // open. An entry that only repeats or quotes the best value is no rival.
         let is_ambiguous = candidates
             .iter()
             .any(|other| other.rank() == best.rank() && !other.value.contains(&best.value));
@@ -143,8 +150,9 @@ impl ScenarioStage {
     }
 }
 
-/// Returns the entries of the password's Secret whose value is the password. There are none if the
-/// password comes from anything but a Secret of the manifests.
+/// Takes a value that a container reads and that may be its password, and returns the entries of
+/// its Secret that have this value. There are none if the value comes from anything but a Secret of
+/// the manifests.
 fn secret_entries_holding(set: &ManifestSet, password: &Password) -> Vec<PasswordSource> {
     let (Some((source, _)), Some(password_text)) = (&password.source, &password.value) else {
         return Vec::new();
@@ -187,6 +195,8 @@ fn modes_in_volume(volume: &Value, secret: &str, key: &str) -> Vec<u64> {
         .unwrap_or(DEFAULT_FILE_MODE);
 
     let mut modes = Vec::new();
+    // A `projected` volume lists several sources, and names a Secret by `name`. A `secret` volume
+    // is its own only source, and names the Secret by `secretName`.
     for source in json::list(volume, "/projected/sources").iter().chain([volume]) {
         let source = &source["secret"];
         if source["secretName"] != secret && source["name"] != secret {
@@ -222,7 +232,8 @@ async fn the_password_is_no_placeholder(world: &mut World) -> StepResult {
     let PasswordSource { secret, pointer, value, .. } = world.stage.password_source()?;
     let user_manifests = world.stage.written_manifests()?;
     let written_secret = user_manifests.get(&secret);
-    // A Secret that the run generated says nothing about the user's password.
+    // If the user's files lack the Secret, the run has generated it. That says nothing about the
+    // user's password, so the unmet premise keeps the scenario from passing.
     world.require_premise(
         Premise::AtLeastOne("password in the manifests"),
         written_secret.is_some(),
@@ -271,6 +282,7 @@ async fn try_named_users(world: &mut World, instance: &ServerInstance) -> StepRe
 
     let mut failures = Vec::new();
     for acl_user in &users.passwordless {
+        // An entry without a name is the user `default`, which the caller has tried already.
         let Some(user) = &acl_user.user else { continue };
         match acl_user.try_keys(&client, &instance.endpoint).await? {
             UnauthenticatedAccess::Refused => {}
@@ -351,7 +363,8 @@ async fn the_password_is_in_a_file(world: &mut World) -> StepResult {
     let folders = mounts.iter().map(|mount| json::text(mount, "/mountPath")).chain(["/tmp"]);
 
     // The script prints each world-readable file that contains the password, and then `searched`.
-    // It reads the password from standard input, so that no process list shows it.
+    // So an empty output means that the script did not run. It reads the password from standard
+    // input, so that no process list shows it. The second `sh` is `$0`, and the folders are `$@`.
     let script = "read -r password; find -L \"$@\" -type f -perm -004 | while read -r file; do \
                   printf '%s\\n' \"$password\" | grep -lF -f - \"$file\"; done; echo searched";
     let command: Vec<&str> = ["sh", "-c", script, "sh"].into_iter().chain(folders).collect();
@@ -361,7 +374,7 @@ async fn the_password_is_in_a_file(world: &mut World) -> StepResult {
 
     let stdout = String::from_utf8_lossy(&output.stdout);
     let lines: Vec<&str> = stdout.lines().collect();
-    let Some((_last_line, copies)) = lines.split_last() else {
+    let Some((_searched_line, copies)) = lines.split_last() else {
         let stderr = String::from_utf8_lossy(&output.stderr);
         return Err(Failure::broken(format!("cannot search {container}: {stderr}")));
     };
@@ -398,8 +411,9 @@ fn readable_copies_failure(
     ))
 }
 
-/// Finds the first container whose `command` or `args` mention the file and set no umask. Returns
-/// its name and the location of that field.
+/// Finds the first container whose `command` or `args` mention the file and set no umask. That
+/// container probably writes the file, as in `cp /config/redis.conf /data/redis.conf`. Returns its
+/// name and the location of that field.
 fn writer_without_umask(workload: &Object, file: &str) -> Option<(String, Place)> {
     let pod_spec = Workload::of(workload)?.pod_spec();
     for list in ["initContainers", "containers"] {
@@ -452,6 +466,7 @@ fn replace_password(set: &mut ManifestSet, old: &str, new: &str) {
                 continue;
             }
 
+            // Store the new value as plain text, and remove the old one, which is in base64.
             secret.json["stringData"][&key] = json!(replaced);
             if let Some(data) = secret.json.get_mut("data").and_then(Value::as_object_mut) {
                 data.shift_remove(&key);
@@ -472,9 +487,10 @@ async fn start_with_password(world: &mut World, password: &str) -> StepResult {
             stage.password_source().map(|old| replace_password(set, &old.value, password))
         })
         .await?;
+    // Such a `sed` command is reported only if Redis then fails to start.
     let breaking_sed = find_sed_that_breaks(&world.stage, password)?;
 
-    // Without a limit, the wait lasts as long as the manifests allow.
+    // With `None` as its timeout, the wait lasts as long as the manifests allow.
     let Err(failure) = world.await_redis_ready(None).await else { return Ok(()) };
     match breaking_sed {
         Some(place) if failure.is_violation() => {
@@ -508,12 +524,14 @@ fn find_sed_that_breaks(stage: &ScenarioStage, password: &str) -> StepResult<Opt
 }
 
 /// Whether the line inserts a password with a command such as `sed "s/…/$PASSWORD/"`, and this
-/// password contains the delimiter of that command or `&`.
+/// password contains the delimiter of that command or `&`. The delimiter would end the replacement
+/// early, and `&` would stand for the matched text.
 fn is_sed_that_breaks(line: &str, password: &str) -> bool {
     if !line.contains("sed ") || !mentions(line, &[SecretKind::Password]) {
         return false;
     }
 
+    // The delimiter is the character after `"s`: `/` in `"s/a/b/"`, or `|` in `"s|a|b|"`.
     line.split("\"s")
         .skip(1)
         .filter_map(|after_command| after_command.chars().next())

@@ -4,8 +4,9 @@
 //! from test pods, each described by a `PolicyPeer`: a namespace and labels.
 //!
 //! A test pod that must get through takes its labels from its workload, or from the name that the
-//! requirements document gives it. It never takes them from a NetworkPolicy. The requirements
-//! document is the text from which the guarantees of a built-in system are taken.
+//! requirements document gives it. It never takes them from a NetworkPolicy, because a wrong label
+//! in the policy would then go unnoticed. The requirements document describes one of the example
+//! systems that are built into this program, and its scenarios are written from it.
 
 use super::{
     visitors::{ExpectedConnection, PolicyPeer},
@@ -130,7 +131,8 @@ async fn connections_of_other_applications(
     Ok(ingress.connections_to_refuse(world, &unwanted_workloads))
 }
 
-/// Returns the labels that a selector requires, each with a value that the selector accepts.
+/// Returns the labels that a selector requires, each with a value that the selector accepts. The
+/// operator `Exists` accepts any value, so its label gets the value `unrelated`.
 fn wanted_labels(selector: &Value) -> BTreeMap<String, String> {
     let mut labels = json::texts(selector, "/matchLabels");
     for expression in json::list(selector, "/matchExpressions") {
@@ -157,7 +159,8 @@ fn ingress_rules<'set>(
 }
 
 /// Makes up a pod that this entry of an ingress rule's `from` admits, although it should not reach
-/// Redis. `own_namespace` is the namespace of the policy.
+/// Redis. For example, if only `app: shop` is expected, an entry for `app: web` gives a pod with
+/// that label. `own_namespace` is the namespace of the policy.
 ///
 /// Returns `None` if the entry is meant for one of the `expected` pods or for Prometheus, is an
 /// address range, or selects namespaces by other labels than their name.
@@ -175,10 +178,12 @@ fn unexpected_pod(
 
     let pod_selector = &entry["podSelector"];
     let mut labels = wanted_labels(pod_selector);
+    // An entry that requires no label is taken to be meant for any expected pod of its namespace.
+    let requires_no_label = labels.is_empty();
     let selects_expected_pod = expected
         .iter()
         .filter(|pod| pod.namespace == namespace)
-        .any(|pod| labels.is_empty() || pod.matches(pod_selector));
+        .any(|pod| requires_no_label || pod.matches(pod_selector));
     let is_monitoring =
         ["prometheus", "monitoring"].iter().any(|name| entry.to_string().contains(name));
     let is_address_range = !entry["ipBlock"].is_null();
@@ -186,21 +191,22 @@ fn unexpected_pod(
         return None;
     }
 
+    // Unless the entry requires another `app`, the pod looks like the other unrelated test pods.
     labels.entry("app".into()).or_insert_with(|| "unrelated".into());
     Some(PolicyPeer { namespace, labels, workload: None })
 }
 
-/// Returns the location of the rule that opens the exporter's port to pods other than the `known`
-/// ones.
+/// Returns the location of the first rule that may open the exporter's port to pods other than the
+/// `expected` ones. Such a rule is probably meant for a Prometheus that is not in the manifests.
 fn rule_for_scrapers<'rule>(
     rules: &'rule [(Place, &Value)],
     port: u16,
-    known: &[PolicyPeer],
+    expected: &[PolicyPeer],
 ) -> Option<&'rule Place> {
     for (place, rule) in rules {
-        let admits_unknown_pods =
-            json::list(rule, "/from").iter().any(|entry| may_select_unknown_pods(entry, known));
-        if may_open_port(rule, port) && admits_unknown_pods {
+        let admits_other_pods =
+            json::list(rule, "/from").iter().any(|entry| may_select_unknown_pods(entry, expected));
+        if may_open_port(rule, port) && admits_other_pods {
             return Some(place);
         }
     }
@@ -214,10 +220,10 @@ fn may_open_port(rule: &Value, port: u16) -> bool {
 }
 
 /// Whether this entry of an ingress rule's `from` selects namespaces, or matches none of the
-/// `known` pods.
-fn may_select_unknown_pods(entry: &Value, known: &[PolicyPeer]) -> bool {
+/// `expected` pods.
+fn may_select_unknown_pods(entry: &Value, expected: &[PolicyPeer]) -> bool {
     entry.get("namespaceSelector").is_some()
-        || !known.iter().any(|pod| pod.matches(&entry["podSelector"]))
+        || !expected.iter().any(|pod| pod.matches(&entry["podSelector"]))
 }
 
 /// Connects with the labels of each workload that uses Redis. The other workloads of the manifests
@@ -229,7 +235,7 @@ async fn only_its_clients_reach_redis(world: &mut World) -> StepResult {
     let port = client_port(&redis.role.server);
     let index = ObjectIndex::new(&set);
     let ingress = RedisIngress::new(&index, &redis.role.server)?;
-    let clients: Vec<_> = client_workloads(&set, &redis, world.stage.built_ins())?
+    let long_running_clients: Vec<_> = client_workloads(&set, &redis, world.stage.built_ins())?
         .iter()
         .map(|client| client.object.key())
         .collect();
@@ -237,14 +243,21 @@ async fn only_its_clients_reach_redis(world: &mut World) -> StepResult {
     let mut connections = Vec::new();
     let mut unwanted_workloads = Vec::new();
     for (workload, relation) in relations(world, &set)? {
-        if clients.contains(&workload.object.key()) && relation != Relation::ClientOfAnother {
+        // `long_running_clients` also has the clients of any other Redis in the manifests.
+        let must_get_through = long_running_clients.contains(&workload.object.key())
+            && relation != Relation::ClientOfAnother;
+        // A replica or a backup Job may connect, but the step does not require that it can.
+        let may_get_through = matches!(relation, Relation::PartOfRedis | Relation::Client);
+
+        if must_get_through {
             for from in ingress.pods_of(&workload) {
                 connections.push(ExpectedConnection { from, port, allowed: true });
             }
-        } else if !matches!(relation, Relation::PartOfRedis | Relation::Client) {
+        } else if !may_get_through {
             unwanted_workloads.push((workload, relation));
         }
     }
+    // Without a client, the scenario goes on but cannot pass.
     world.require_premise(Premise::AtLeastOne("client of this Redis"), !connections.is_empty());
 
     connections.extend(unrelated_connections(&redis, port));
@@ -272,6 +285,7 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
         deployed_prometheus.unwrap_or_else(|| PolicyPeer::named("monitoring", "prometheus"));
     let note = format!("{application} is played by {client}, and Prometheus by {prometheus}");
     world.stage.note(note);
+    // These pods have a reason to be in a policy: Redis' own, the application and Prometheus.
     let mut expected = server_peers(&set, &roles);
     expected.extend([client.clone(), prometheus.clone()]);
 

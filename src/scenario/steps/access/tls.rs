@@ -57,9 +57,12 @@ impl ScenarioStage {
 /// later step.
 #[given(expr = "a certificate for Redis is in {string}, and its key in {string}")]
 async fn a_certificate_is_in(world: &mut World, certificate: String, key: String) -> StepResult {
+    // The commands of the later step may put the files into a Secret, which needs its namespace.
     world.stage.apply_only_namespaces().await?;
+
     let folder = world.stage.evidence().folder().to_owned();
-    // An untrusted change, such as a pull request, is confined: it must not write elsewhere.
+    // The scenario may come from an untrusted change, such as a pull request. The run is then
+    // "confined", and a name such as `../tls.key` must not let it write outside the folder.
     for file in [&certificate, &key] {
         let may_leave_folder = file.starts_with('/') || file.contains("..");
         if world.stage.trust().is_confined() && may_leave_folder {
@@ -83,7 +86,8 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
     .await
 }
 
-/// Wraps a script in a runbook block that has the location of the scenario.
+/// Wraps one of our own scripts in a runbook block, so that it can run like the user's blocks.
+/// Messages about it point to the scenario, because no Markdown file contains it.
 fn script_block(stage: &ScenarioStage, script: String) -> Block {
     Block {
         place: stage.case.scenario.place.clone(),
@@ -132,8 +136,8 @@ async fn generate_certificate_secret(world: &mut World) -> StepResult {
     let folder = tempfile::tempdir()
         .map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
 
-    // Record that the certificate is ours. `Hinders` means that it can explain a failure, which
-    // then does not count against the manifests.
+    // Record that the run invented the certificate. With `Hinders`, a later failure may be put
+    // down to that certificate, and then does not count against the manifests.
     let doubt = "TLS may not work with a generated certificate (add a block `# runbook: \
                  tls-certificates` to README.md)";
     world.stage.assumptions.add(Assumption::new(
@@ -146,6 +150,7 @@ async fn generate_certificate_secret(world: &mut World) -> StepResult {
     world.stage.note(note);
 
     let target = world.stage.target().await?;
+    // Each name begins with a comma, because the script appends them to `DNS:localhost`.
     let mut alternative_names = String::new();
     for service in services {
         let host = target.host(&format!("{service}.{namespace}.svc.cluster.local"));
@@ -198,19 +203,21 @@ async fn nobody_answers_without_tls(world: &mut World) -> StepResult {
     let client = world.client().await?;
     let place = world.stage.place_of_setting(&["port", "tls-port"]);
     let service_host = world.run().await?.service_endpoint().await?.map(|service| service.host);
-    let generated_certificate_holder = world.stage.set()?.generated_certificate();
-    // A guarantee of a built-in system also covers the certificate that its requirements document
-    // creates. A generated certificate cannot prove that, so the step is skipped.
-    if let Some(certificate_holder) = &generated_certificate_holder
+    // If the user's files lack the Secret with the certificate, the run has generated one.
+    let generated_secret = world.stage.set()?.generated_certificate();
+    // A built-in system is an example that ships with this program. Its scenario must also test
+    // the certificate that the example's own instructions create. A generated certificate cannot
+    // stand in for that one, so `absent` skips the step.
+    if let Some(secret) = &generated_secret
         && world.stage.case.is_built_in()
     {
-        return Err(Failure::absent(supply_advice(certificate_holder)));
+        return Err(Failure::absent(supply_advice(secret)));
     }
 
     let mut failures = Vec::new();
     for instance in [world.every_redis().await?, world.every_sentinel().await?].concat() {
         // The names in a generated certificate prove nothing, so they are not verified.
-        let endpoint = if generated_certificate_holder.is_some() {
+        let endpoint = if generated_secret.is_some() {
             instance.endpoint.clone()
         } else {
             endpoint_with_verified_name(&instance, service_host.clone())
@@ -252,8 +259,9 @@ async fn tls_failure(
     place: Option<&Place>,
 ) -> StepResult<Option<Failure>> {
     let reply = client.command(endpoint, &["PING"]).await?;
-    // Our client prefers a plain port to the TLS port. If a server has both, the scan of its ports
-    // reports the plain one.
+    // A server may have both `port` and `tls-port`. Our client then uses the plain port, so only
+    // the server's settings show that it has TLS. It passes here, and `plain_port_failures` reports
+    // the plain port.
     let has_tls = instance.endpoint.tls.is_some() || instance.server.tls.is_some();
     if has_tls && reply.is_pong() {
         return Ok(None);
@@ -284,6 +292,8 @@ async fn plain_port_failures(
     let sockets =
         world.stage.exec_stdout(&instance.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?;
     let ports = listening_ports(&sockets);
+    // The server has just answered on this port. A list without it is incomplete, and could hide a
+    // plain port too.
     if !ports.contains(&endpoint.port) {
         return Err(Failure::broken(format!(
             "{container} answers on port {}, and is seen to listen on {ports:?}",
@@ -297,7 +307,8 @@ async fn plain_port_failures(
         let reply = client.command(&plain_endpoint, &["PING"]).await?;
         let has_answered = match &reply.answer {
             Answer::Value(_) => true,
-            // A Redis that asks for a password has answered too.
+            // `Refused` is either an error from Redis, such as `NOAUTH`, or a connection that never
+            // opened. Only the first is an answer.
             Answer::Refused(reason) => !was_not_sent(reason),
             Answer::Unknown(_) => false,
         };

@@ -147,15 +147,19 @@ impl ScenarioStage {
         let pod =
             standalone_pod(namespace, &pod_name, &json!(peer.labels), VISITOR_UID, container_spec);
 
-        let mut objects = self.missing_namespaces(std::slice::from_ref(&pod)).await?;
-        if let [new_namespace] = &mut objects[..] {
+        // The pod has one namespace, so at most one is missing.
+        let mut new_namespaces = self.missing_namespaces(std::slice::from_ref(&pod)).await?;
+        let mut objects = Vec::new();
+        if let [new_namespace] = &mut new_namespaces[..] {
             // Old policies select a namespace by the label `name`. They date from before Kubernetes
             // gave each namespace a label with its name.
             new_namespace.json["metadata"]["labels"] = json!({ "name": namespace });
-            target.apply(&objects).await?;
+            target.apply(&new_namespaces).await?;
+
             // On a cluster, the run gives the new namespace another name than the manifests use. A
-            // policy may refer to the namespace, so the policies are applied again.
-            objects = self.set()?.of_kind("NetworkPolicy").cloned().collect();
+            // policy that admits `monitoring` must get that other name too, so the policies are
+            // applied again, together with the pod.
+            objects.extend(self.set()?.of_kind("NetworkPolicy").cloned());
         }
         let pod_key = pod.key();
         objects.push(pod);
@@ -167,8 +171,12 @@ impl ScenarioStage {
     }
 }
 
-/// Skips the step if a network plugin's own kind of policy selects Redis or one of the peers. A run
-/// does not enforce such policies, so its connections would prove nothing.
+/// Skips the step if a network plugin's own kind of policy, such as a CiliumNetworkPolicy, selects
+/// Redis or one of the peers. A run does not enforce such policies, so its connections would prove
+/// nothing.
+///
+/// `redis_direction` is the direction of the connections as Redis sees them. For the peers it is
+/// the opposite one.
 async fn require_standard_policies(
     stage: &ScenarioStage,
     redis_direction: Direction,
@@ -209,6 +217,8 @@ async fn ping_until(
     loop {
         let reply =
             client.command_within(&Endpoint::new(host, port), &["PING"], ATTEMPT_LIMITS).await?;
+        // Any reply but a failure to connect shows that the network lets the client through, even
+        // an error such as `NOAUTH`.
         let reason = match &reply.answer {
             Answer::Refused(reason) if was_not_sent(reason) => reason,
             _ => return Ok(Reachability::Reached(reply.to_string())),
@@ -227,7 +237,8 @@ async fn ping_from_redis(
     from: &ContainerRef,
     to: &Endpoint,
 ) -> StepResult<Reachability> {
-    // `Heard` holds any output of the client, even its own error. `Lost` is a timeout.
+    // `Heard` means that the client printed something: a reply, or its own error if the connection
+    // was rejected. `Lost` means that it timed out, as it does if the packets are dropped.
     Ok(match ping_from(target, from, to).await? {
         Canary::Heard(output) if !output.contains("Could not connect to ") => {
             Reachability::Reached(output)
@@ -269,6 +280,7 @@ pub(super) async fn try_connections(
     world: &mut World,
     connections: Vec<ExpectedConnection>,
 ) -> StepResult {
+    // This ends the step as unsupported if the cluster does not enforce network policies.
     world.stage.target().await?.capability(Capability::NetworkPolicies).await?;
     let peers = connections.iter().map(|connection| &connection.from);
     require_standard_policies(&world.stage, Direction::Ingress, peers).await?;
@@ -280,8 +292,9 @@ pub(super) async fn try_connections(
     let mut forbidden = Vec::new();
     let mut unstarted_container = None;
     for connection in connections {
-        // The container behind the port may not run, for lack of its image. A connection to that
-        // port would say nothing about the policy.
+        // The container behind the port may not run, such as an exporter whose image is missing. A
+        // connection to that port would say nothing about the policy, so it is left out. The
+        // missing image is reported at the end, if the other connections are as expected.
         match world.stage.unstarted_container_at(&workload, connection.port)? {
             Some(unstarted) => unstarted_container = Some(unstarted),
             None if connection.allowed => allowed.push(connection),
@@ -289,8 +302,9 @@ pub(super) async fn try_connections(
         }
     }
 
-    // The allowed visitors start last and connect first. Once the network plugin knows them, it
-    // knows the forbidden visitors too, so only a policy can block those.
+    // The network plugin learns of a new pod late, and until then the pod may be blocked whatever
+    // the policies say. A forbidden connection would then fail for the wrong reason. So the allowed
+    // visitors start last and connect first: once they get through, the plugin knows all visitors.
     let visitors = start_visitors(&mut world.stage, forbidden.iter().chain(&allowed)).await?;
     let deadline = Instant::now() + POLICY_DELAY;
 
@@ -300,7 +314,8 @@ pub(super) async fn try_connections(
         .ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
     let index = ObjectIndex::new(&set);
 
-    // Try each connection. `IngressAttempt` explains an unexpected result from the policies.
+    // Try each connection. The `IngressAttempt` connects to nothing: it reads the policies, to
+    // explain an unexpected result.
     let mut failures = Vec::new();
     for connection in allowed.iter().chain(&forbidden) {
         let peer = &connection.from;
@@ -359,11 +374,12 @@ async fn find_mismatch(
     deadline: Instant,
 ) -> StepResult<Option<String>> {
     let ExpectedConnection { from, port, allowed } = connection;
-    // The network may learn of a new pod late, so an allowed connection is retried.
-    let deadline = if *allowed { deadline } else { Instant::now() };
+    // The network may learn of a new pod late, so an allowed connection is retried. A forbidden one
+    // is tried once.
+    let retry_until = if *allowed { deadline } else { Instant::now() };
     let pings = redis_pods
         .iter()
-        .map(|pod| ping_until(&visitor.client, &pod.endpoint.host, *port, deadline));
+        .map(|pod| ping_until(&visitor.client, &pod.endpoint.host, *port, retry_until));
     let results = try_join_all(pings).await?;
 
     let mismatches: Vec<_> = redis_pods
@@ -407,7 +423,8 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
     let redis_pods = world.every_redis().await?;
     let policy_place = world.stage.place_of_policy("/spec/egress");
 
-    // The client pod must reach the visitor, or a blocked connection would prove nothing.
+    // First connect from the scenario's own client pod, which no policy restricts. If even that
+    // fails, the visitor does not work, and a blocked connection from Redis would prove nothing.
     let client = world.client().await?;
     let deadline = Instant::now() + POLICY_DELAY;
     let from_client = ping_until(&client, &visitor.address, GREETER_PORT, deadline).await?;
@@ -419,7 +436,8 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
     let visitor_endpoint = Endpoint::new(visitor.address.clone(), GREETER_PORT);
     let mut failures = Vec::new();
     for (pod, next_pod) in redis_pods.iter().zip(redis_pods.iter().cycle().skip(1)) {
-        // For the same reason, each Redis pod must reach some other address.
+        // Likewise, the Redis pod must be able to connect at all. Each one tries the next Redis
+        // pod, and the last one tries the first.
         let to_redis = ping_from_redis(target.as_ref(), &pod.container, &next_pod.endpoint).await?;
         if let Reachability::Blocked(reason) = to_redis {
             return Err(Failure::broken(format!("{} reaches no pod at all: {reason}", pod.name)));

@@ -46,19 +46,21 @@ pub(super) fn relations<'s>(
     let roles = Roles::from_index(&index);
     let tested_redis = world.stage.redis()?.role;
     // The tested Redis, and each Redis and Sentinel that may belong to it.
-    let servers: Vec<&Server> =
+    let tested_servers: Vec<&Server> =
         peers(&roles, &tested_redis).into_iter().map(|(server, _is_sentinel)| server).collect();
 
-    let mut redis_workloads: BTreeSet<ObjectKey> = RedisListener::all(&index, &servers)
+    // The workloads that are part of it: those servers, any proxy before them, and the exporters.
+    let mut redis_workloads: BTreeSet<ObjectKey> = RedisListener::all(&index, &tested_servers)
         .into_iter()
         .map(|listener| listener.id.workload)
         .collect();
     redis_workloads.extend(roles.exporters.iter().map(|exporter| exporter.id.workload.clone()));
 
-    let (own_redis, other_redis): (Vec<&Redis>, Vec<&Redis>) =
+    // One Redis may have several roles, such as a master and its replicas in separate workloads.
+    let (tested_redis_roles, other_redis_roles): (Vec<&Redis>, Vec<&Redis>) =
         roles.redis.iter().partition(|redis| redis_workloads.contains(&redis.server.id.workload));
-    let configured_clients = configured_clients(world, &own_redis)?;
-    let other_services: Vec<&ObjectKey> = other_redis
+    let configured_clients = configured_clients(world, &tested_redis_roles)?;
+    let services_of_other_redis: Vec<&ObjectKey> = other_redis_roles
         .iter()
         .flat_map(|redis| &redis.server.services)
         .map(|service| &service.key)
@@ -68,14 +70,16 @@ pub(super) fn relations<'s>(
     for workload in set.workloads() {
         let key = workload.object.key();
         let addressed_service_keys = addressed_services(&roles, &key);
+        // Each of these Services leads to some Redis or Sentinel. It counts for the tested Redis
+        // unless it belongs to another one.
         let addresses_this_redis =
-            addressed_service_keys.iter().any(|service| !other_services.contains(service));
+            addressed_service_keys.iter().any(|service| !services_of_other_redis.contains(service));
 
         let relation = if redis_workloads.contains(&key) {
             Relation::PartOfRedis
         } else if addresses_this_redis
             || configured_clients.contains(&workload.object.report_name())
-            || connects_to_any(&index, &workload, &servers)
+            || connects_to_any(&index, &workload, &tested_servers)
         {
             Relation::Client
         } else if !addressed_service_keys.is_empty() {
@@ -92,12 +96,13 @@ pub(super) fn relations<'s>(
 
 /// Returns the names of the workloads, such as `Deployment shop/web`, whose settings lead to one of
 /// these Redis. Connections to an address outside the manifests do not count.
-fn configured_clients(world: &World, own_redis: &[&Redis]) -> StepResult<BTreeSet<String>> {
+fn configured_clients(world: &World, redis_roles: &[&Redis]) -> StepResult<BTreeSet<String>> {
     let applications = world.stage.applications()?;
-    // Only the connections are needed, so the purpose of the Redis and the findings do not matter.
+    // `usage` also works out what the Redis is used for, and which findings to show. Only its
+    // connections are needed here, so these two arguments do not matter.
     let stated_use = None;
     let hides_findings = false;
-    let clients = own_redis
+    let clients = redis_roles
         .iter()
         .flat_map(|redis| applications.usage(redis, stated_use, hides_findings).connections)
         .filter(|connection| !connection.is_external)
@@ -166,26 +171,28 @@ pub(super) struct RedisIngress<'s> {
 }
 
 impl<'s> RedisIngress<'s> {
-    pub(super) fn new(set: &'s ObjectIndex<'s>, server: &Server) -> StepResult<Self> {
+    pub(super) fn new(index: &'s ObjectIndex<'s>, server: &Server) -> StepResult<Self> {
         let key = &server.id.workload;
-        let redis = set
+        let redis = index
             .get(key)
             .and_then(Workload::of)
             .ok_or_else(|| Failure::broken(format!("{key} has no pod template")))?;
-        let policy_specs = set
+        let policy_specs = index
             .manifests
             .of_kind("NetworkPolicy")
             .map(|policy| policy.json["spec"].to_string())
             .collect();
         let (port, _tls) = server.entrance();
-        Ok(Self { index: set, redis, port, policy_specs })
+        Ok(Self { index, redis, port, policy_specs })
     }
 
     /// Returns one peer for each pod of the workload that a policy can distinguish from the others.
     pub(super) fn pods_of(&self, workload: &Workload<'_>) -> BTreeSet<PolicyPeer> {
         let mut pods = BTreeSet::new();
         for mut labels in workload.pod_labels() {
-            // A label that the controller adds matters only if a policy mentions it.
+            // A controller adds labels, such as `statefulset.kubernetes.io/pod-name`, that differ
+            // from pod to pod. Drop them unless a policy mentions them, so that pods which the
+            // policies treat alike become one peer.
             labels.retain(|name, _| {
                 workload.labels().contains_key(name) || self.policy_specs.contains(name)
             });
@@ -211,15 +218,17 @@ impl<'s> RedisIngress<'s> {
         attempt.admitted_by()
     }
 
-    /// Whether one of the user's policies admits the pod. The policy that the run adds does not
-    /// count.
+    /// Whether one of the user's policies admits the pod. `DERIVED_POLICY` does not count: the run
+    /// adds it itself, to test a restricted variant of the manifests.
     fn is_admitted(&self, pod: &PolicyPeer) -> bool {
         self.entries_admitting(pod).iter().any(|entry| entry.policy != DERIVED_POLICY)
     }
 
-    /// Returns a connection that must fail for each of these workloads that a policy admits.
+    /// Takes workloads that should not reach Redis. For each one that a policy admits nevertheless,
+    /// returns a connection that must fail. Trying it then shows whether the workload really gets
+    /// in.
     ///
-    /// A workload is reported as not tested instead if its relation is unknown, or if
+    /// A workload is recorded in `world` as not checked instead if its relation is unknown, or if
     /// `MAX_CONNECTIONS` are chosen already.
     pub(super) fn connections_to_refuse(
         &self,
@@ -277,8 +286,10 @@ impl<'s> RedisIngress<'s> {
                 }
                 for (pointer, peer) in policy.items_at(&format!("{rule_pointer}/from")) {
                     let entry = IngressEntryId { policy: policy.name().to_owned(), pointer };
+                    // An address range or a whole namespace has no pod selector.
                     let lacks_pod_selector = json::map(peer, "/podSelector").is_empty();
-                    if lacks_pod_selector || !used_entries.contains(&entry) {
+                    let admits_no_known_pod = !used_entries.contains(&entry);
+                    if lacks_pod_selector || admits_no_known_pod {
                         places.push(policy.place_of(&entry.pointer));
                     }
                 }

@@ -28,17 +28,21 @@ use serde_json::{Value, json};
 /// The failure of a dependency comes first in the message. The result is no violation if the
 /// dependency only lacks something in the test environment, such as its image.
 pub(in crate::scenario::steps) async fn add_cause(world: &mut World, failure: Failure) -> Failure {
-    // A failure with lost writes or with findings already says what went wrong.
-    let needs_no_cause =
-        !failure.is_violation() || failure.has_loss() || !failure.findings().is_empty();
-    // The example servers of a built-in system need nothing but Redis.
-    if needs_no_cause || world.applications.started.is_empty() || world.stage.case.is_built_in() {
+    if !failure.is_violation() {
+        return failure;
+    }
+
+    // A failure with lost writes, or with the findings of a rule, already says what went wrong.
+    let is_explained = failure.has_loss() || !failure.findings().is_empty();
+    // The applications of the examples that ship with this program need nothing but Redis.
+    if is_explained || world.applications.started.is_empty() || world.stage.case.is_built_in() {
         return failure;
     }
 
     match failed_dependency(world, &failure).await {
         Ok(Some(cause)) => cause.followed_by(&failure),
         Ok(None) => Box::pin(with_lost_keys(world, failure)).await,
+        // An error in the search is only logged, so that it does not hide the step's own failure.
         Err(error) => {
             world.evidence().timeline("dependencies", json!({ "error": error.to_string() }));
             failure
@@ -46,7 +50,9 @@ pub(in crate::scenario::steps) async fn add_cause(world: &mut World, failure: Fa
     }
 }
 
-/// Adds why Redis lost its keys, unless the failure is about something other than data.
+/// Adds why Redis lost its keys, if it did. The failure stays as it is if it is about something
+/// other than data: a fault that could not be injected, a step that ignores data, a crash or a time
+/// limit.
 async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
     let step = world.stage.case.scenario.steps.get(world.step_index);
     let ignores_data = step.is_some_and(|step| {
@@ -71,33 +77,40 @@ async fn failed_dependency(world: &mut World, failure: &Failure) -> StepResult<O
     let set = world.stage.set()?;
     let roles = world.stage.roles()?;
     let target = world.stage.target().await?;
-    let started = world.applications.started.clone();
+    // The applications are the workloads that a step has used so far.
+    let used_by_steps = world.applications.started.clone();
     let applications: Vec<_> =
-        set.workloads().filter(|workload| started.contains(&workload.object.key())).collect();
+        set.workloads().filter(|workload| used_by_steps.contains(&workload.object.key())).collect();
 
-    // An application that has worked until a fault does not need what was missing all along.
-    let never_worked =
+    // Before any fault, an application that fails may never have worked, for example because its
+    // database is down. After a fault it has worked before, so a workload that was down all along
+    // is a less likely cause.
+    let application_never_worked =
         world.fault_timeline.last_fault_or_healing().is_none() && uses_application(world);
-    let has_crashed = failure.cause().is_some();
+    let step_reports_crash = failure.cause().is_some();
     let message = failure.to_string();
 
     // Only long-running workloads are candidates, not Jobs or CronJobs.
     let candidates: Vec<_> = set.workloads().filter(Workload::lasts).collect();
     for candidate in &candidates {
         let key = candidate.object.key();
-        let is_in_message =
+        let is_named_in_failure =
             host_names(&set, candidate).iter().any(|host| has_words(&message, host));
         let is_needed = applications
             .iter()
             .filter(|application| application.object.key() != key)
             .any(|application| depends_on_workload(&set, application, candidate));
-        let is_suspect = if started.contains(&key) {
-            // A step may have stopped this workload on purpose, or has reported its crash itself.
-            is_needed && never_worked && !has_crashed
+        let is_suspect = if used_by_steps.contains(&key) {
+            // The candidate is itself an application. After a fault it may be down on purpose, and
+            // if the step reports a crash, that may be the candidate's own.
+            is_needed && application_never_worked && !step_reports_crash
         } else if is_needed {
-            never_worked || is_in_message
+            // A dependency, such as a database. After a fault it is suspect only if the failure
+            // names its host, as in `cannot connect to postgres`.
+            application_never_worked || is_named_in_failure
         } else {
-            is_in_message && has_crashed
+            // The manifests show no dependency, but a crashed application may name it in its log.
+            is_named_in_failure && step_reports_crash
         };
         let runs_redis_or_sentinel = || roles.servers().any(|server| server.id.workload == key);
         if !is_suspect || runs_redis_or_sentinel() {
@@ -120,7 +133,8 @@ async fn start_failure(
     let key = workload.object.key();
     let unstarted_containers = &world.stage.applied()?.without_program;
     if let Some(container) = unstarted_containers.iter().find(|container| container.owner == key) {
-        // The missing image is a difference from production, so the failure is no violation.
+        // The container was not started because its image is not available here. Production has
+        // the image, so the step counts as skipped.
         let text = format!("{} did not run", workload.object.report_name());
         let assumption = Assumption::hindering(AssumptionKind::StandIn, &container.image, text);
         let failure = missing_image(container, &key.name).within(&assumption.text);
@@ -139,7 +153,7 @@ async fn start_failure(
 }
 
 /// Whether the current step needs an application. For a `Then` step, the last `Given` or `When`
-/// before it counts too.
+/// before it counts too, because the `Then` may check the answer to a request of that step.
 fn uses_application(world: &World) -> bool {
     let steps = &world.stage.case.scenario.steps;
     let Some(current) = steps.get(world.step_index) else { return false };
@@ -189,8 +203,13 @@ fn find_crash(pod: &Value) -> Option<Obstacle> {
                 status.name, exit.code, exit.message
             );
             let crashed_container = Some(status.name.to_owned());
-            // `missing` is for an object that the manifests refer to and do not contain.
-            return Some(Obstacle { words: message, missing: false, ending: crashed_container });
+            // The obstacle is a crash, and not a missing object such as a Secret.
+            let lacks_object = false;
+            return Some(Obstacle {
+                words: message,
+                missing: lacks_object,
+                ending: crashed_container,
+            });
         }
     }
     None

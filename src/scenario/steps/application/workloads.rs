@@ -46,7 +46,9 @@ async fn the_workload_is_restarted(world: &mut World, name: String) -> StepResul
     let old_pods = running_pods(world, &workload).await?;
     let target = world.stage.target().await?;
 
-    let was_injected = inject_if_redis(world, &workload, None, RedisFaultKind::Delete).await?;
+    let only_container = None;
+    let was_injected =
+        inject_if_redis(world, &workload, only_container, RedisFaultKind::Delete).await?;
     if !was_injected {
         faults::record_fault_start(world, &format!("{name} is restarted"));
         // `InOrder` is a graceful deletion: SIGTERM, then SIGKILL after the grace period.
@@ -54,12 +56,13 @@ async fn the_workload_is_restarted(world: &mut World, name: String) -> StepResul
             old_pods.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder));
         try_join_all(deletions).await?;
     }
-    // No controller replaces a bare Pod.
+    // No controller replaces a bare Pod, so it is created again here.
     if workload.object.kind() == "Pod" {
         target.apply(std::slice::from_ref(workload.object)).await?;
     }
 
-    await_new_processes(world, &workload, &old_pods, None).await
+    let killed_container = None;
+    await_new_processes(world, &workload, &old_pods, killed_container).await
 }
 
 declare!(the_workload_is_killed: InjectsFault, NeedsApplications, Names(1, "workload"));
@@ -77,6 +80,8 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> StepResult {
     let was_injected =
         inject_if_redis(world, &workload, Some(container), RedisFaultKind::Kill).await?;
     if !was_injected {
+        // Files in an `emptyDir` survive the kill, so the application may later answer from them
+        // and not from Redis. The report says so if the first pod has such files.
         if let Some(first) = victims.first() {
             temporary_files::add_caveat_for_kept_files(world, &workload, first).await?;
         }
@@ -89,31 +94,36 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> StepResult {
     await_new_processes(world, &workload, &old_pods, Some(container)).await
 }
 
-/// Leaves the fault to the survival run if the workload holds the scenario's Redis or Sentinels.
-/// Returns whether the run injected the fault. With a `container`, only that container is hit.
+/// Injects the fault through the survival run if the workload holds the scenario's Redis or
+/// Sentinels, and returns `true`. With `only_container`, no other container is hit.
+///
+/// For any other workload it returns `false`, and the caller must inject the fault. If the scenario
+/// allows a span of writes to be lost, it first waits until the writes are older than that.
 ///
 /// The survival run is the engine that writes data, injects faults and finds lost writes. It must
-/// inject the fault itself, so that the rules that explain a failure know why the servers restart.
+/// inject a fault of Redis itself, so that the rules that explain a failure know why the servers
+/// restart.
 async fn inject_if_redis(
     world: &mut World,
     workload: &Workload<'_>,
-    container: Option<&str>,
+    only_container: Option<&str>,
     kind: RedisFaultKind,
 ) -> StepResult<bool> {
     let Some(run) = world.engine.run.clone() else { return Ok(false) };
+    // The members are the Redis and Sentinel containers that the run knows.
     let mut victims = run.poll().await?.members;
     let key = workload.object.key().to_string();
     victims.retain(|member| member.workload == key && !member.terminating);
-    if let Some(name) = container {
+    if let Some(name) = only_container {
         victims.retain(|member| member.container == name);
     }
     if victims.is_empty() {
-        // The caller injects the fault. First let the writes get older than the allowed loss.
         world.age_writes(&run).await?;
         return Ok(false);
     }
 
-    // The run can reload changed manifests only while nothing else holds it.
+    // `inject_with` reloads the run if an earlier step has changed the manifests. That needs the
+    // only `Rc` of the run, so ours must go first.
     drop(run);
     world
         .inject_with(Some(kind.event()), async |run| {
@@ -138,7 +148,7 @@ pub(in crate::scenario::steps) async fn ensure_started(
         return Ok(());
     }
 
-    // Fail early if the target has no program to run for one of the workload's images.
+    // Fail early if one of the workload's images is not available, and nothing stands in for it.
     world.stage.require_program(&key, &key.name)?;
     let target = world.stage.target().await?;
     if target.get(&key).await?.is_some_and(|live| live["spec"]["replicas"] == 0) {
@@ -150,7 +160,7 @@ pub(in crate::scenario::steps) async fn ensure_started(
     }
 
     await_ready_pods(&mut world.stage, &key).await?;
-    // A later step may need the log of a container that has ended by then.
+    // Start to copy the logs, because a later step may need that of a pod that is gone by then.
     Box::pin(earlier_logs::follow(world)).await
 }
 
@@ -205,6 +215,7 @@ async fn await_new_processes(
     killed_container: Option<&str>,
 ) -> StepResult {
     let key = workload.object.key();
+    // Keep polling Redis during the wait, so that the run sees what the restart does to it.
     let redis_poller = faults::watch::RedisPoller::until_recovery(world);
     let wait =
         world.stage.ready_pods(&key, |pod| Ok(has_new_process(pod, old_pods, killed_container)));
@@ -215,7 +226,8 @@ async fn await_new_processes(
     let evidence = json!({"workload": key.to_string(), "before": before, "after": after});
     world.evidence().timeline("restart", evidence);
 
-    // Without a probe, Redis is ready before it has loaded its data.
+    // Without a readiness probe, a Redis pod counts as ready while it still loads its data. So also
+    // wait until Redis answers.
     if world.stage.redis().is_ok_and(|redis| redis.workload == key) {
         world.await_redis_ready(None).await?;
     }

@@ -39,10 +39,13 @@ impl PersistenceInBound {
         let numbers: Vec<u64> =
             save.split_whitespace().map_while(|number| number.parse().ok()).collect();
         let (save_rules, _unpaired) = numbers.as_chunks::<2>();
+        // A rule such as `600 1` counts even if Redis has saved all changes so far: it would take a
+        // snapshot of any single write.
+        let available_changes = changes_made.max(1);
         let fewest_changes = save_rules
             .iter()
             .filter(|&&[seconds, changes]| {
-                seconds <= bound.as_secs() && changes <= changes_made.max(1)
+                seconds <= bound.as_secs() && changes <= available_changes
             })
             .map(|&[_, changes]| changes)
             .min();
@@ -62,7 +65,8 @@ impl World {
         bound: Duration,
     ) -> StepResult<Option<Vec<PersistenceInBound>>> {
         let masters = self.every_master().await?;
-        // After a fault a replica may be down.
+        // Replicas save too, as they would in real time. After a fault one of them may be down and
+        // could not answer, so only the masters are asked then.
         let instances = if run.has_faults() { masters.clone() } else { self.every_redis().await? };
 
         let mut master_persistence = Vec::new();
@@ -91,7 +95,9 @@ impl World {
     }
 }
 
-/// Returns how many changes count for a save rule, or `u64::MAX` if Redis does not report that.
+/// Returns the number of changes since the last snapshot, which a save rule compares with its own.
+/// Returns `u64::MAX`, which satisfies every rule, if clients keep writing or Redis does not report
+/// the number.
 async fn count_unsaved_changes(
     world: &mut World,
     run: &SurvivalRun,
@@ -126,6 +132,8 @@ pub(in crate::scenario::steps) async fn save_snapshot(
 async fn try_save(client: &Client, endpoint: &Endpoint) -> StepResult<Look<bool>> {
     Ok(match client.command(endpoint, &["SAVE"]).await?.answer {
         Answer::Value(_) => Look::Ready(true),
+        // Redis has refused for good. An error such as a full disk still shows that `SAVE` itself
+        // is allowed.
         Answer::Refused(reason) if !reason.contains("in progress") => {
             let is_disabled = reason.contains("unknown command") || reason.contains("NOPERM");
             Look::Ready(!is_disabled)

@@ -1,8 +1,11 @@
 //! Steps that evict Redis pods, and check what a PodDisruptionBudget (a *budget*) allows.
 //!
 //! The *target* is the cluster in which the scenario runs. The *run* ([`SurvivalRun`]) polls Redis
-//! there and injects faults. The docs of the steps are shown to users. A sentence with "Fix …:" in
-//! them is the advice for a failed step, in which `{1}` stands for the step's first argument.
+//! there and injects faults. `declare!` states the properties of a step, so that other code can
+//! tell what the step does before it runs.
+//!
+//! The docs of the steps are shown to users. A sentence with "Fix …:" in them is the advice for a
+//! failed step, in which `{1}` stands for the step's first argument.
 
 use super::node::last_victim;
 use crate::{
@@ -34,7 +37,8 @@ async fn a_redis_is_evicted(world: &mut World) -> StepResult {
     world.stage.target().await?.capability(Capability::DisruptionBudgets).await?;
     world.steady_run().await?;
 
-    // Until a budget has counted the last pod, it allows one eviction too many, or none at all.
+    // A budget's status lags behind its pods. Until it has counted the pod that started last, it
+    // allows one eviction too many, or none at all.
     let pod_count = world.stage.redis_pods().await?.len();
     let has_counted_all_pods = |status: &BudgetStatus| status.counts_all_as_healthy(pod_count);
     for budget in &world.stage.redis()?.role.budgets {
@@ -42,9 +46,11 @@ async fn a_redis_is_evicted(world: &mut World) -> StepResult {
             .stage
             .await_budget(budget, "count every Redis as healthy", has_counted_all_pods)
             .await;
+        // A timeout is inconclusive and not a violation, because no eviction has been tried yet.
         wait_result.map_err(|failure| failure.undecided_if(Some("no Redis was evicted".into())))?;
     }
 
+    // An eviction may lose the same data as the drain of a node.
     world.inject_with(Some(Event::NodeDrained), evict_one_redis).await
 }
 
@@ -59,7 +65,8 @@ async fn evict_one_redis(run: &SurvivalRun) -> StepResult {
         .await
 }
 
-/// Makes one attempt to evict the pod. It is not ready while a budget keeps the pod.
+/// Makes one attempt to evict the pod. Returns `NotYet` if a budget refuses the eviction, which the
+/// target reports as [`TargetError::Kept`].
 async fn try_eviction(target: &dyn Target, pod: &ObjectKey) -> StepResult<Look<()>> {
     match target.evict(pod).await {
         Ok(()) => Ok(Look::Ready(())),
@@ -77,13 +84,17 @@ async fn no_other_may_be_evicted(world: &mut World) -> StepResult {
     let target = world.stage.target().await?;
     let evicted_pod = last_victim(world.run().await?.as_ref())?.pod;
     let pods = world.stage.redis_pods().await?;
-    let (namesakes, other_pods): (Vec<&Value>, Vec<&Value>) =
+
+    // A StatefulSet gives the replacement the name of the evicted pod. Once that replacement is
+    // ready, the budget is right to allow another eviction, and this step can prove nothing.
+    let (pods_with_evicted_name, other_pods): (Vec<&Value>, Vec<&Value>) =
         pods.iter().partition(|pod| pod["metadata"]["name"] == evicted_pod.as_str());
-    let is_evicted_pod_back = namesakes.iter().any(|pod| holds(pod, "Ready"));
+    let is_evicted_pod_back = pods_with_evicted_name.iter().any(|pod| holds(pod, "Ready"));
     if is_evicted_pod_back {
         let message = format!("{evicted_pod} was back before another one could be evicted");
         return Err(Failure::broken(message));
     }
+
     // Without another pod there is nothing to check, and the scenario cannot pass.
     world.require_premise(Premise::AtLeastOne("other Redis pod"), !other_pods.is_empty());
     world.record_other_workloads_unchecked()?;
@@ -113,7 +124,11 @@ async fn no_other_may_be_evicted(world: &mut World) -> StepResult {
 /// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `minAvailable: {1}`.
 /// Fix otherwise: Let one budget cover exactly the {2} Redis pods and keep {1} of them.
 #[then(expr = "the budget keeps {int} of {int} available")]
-async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32) -> StepResult {
+async fn the_budget_keeps_available(
+    world: &mut World,
+    available: i32,
+    pod_count: i32,
+) -> StepResult {
     let redis = world.stage.redis()?;
     let place = world.stage.place_of_budget();
     let [budget] = &redis.role.budgets[..] else {
@@ -121,9 +136,13 @@ async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32)
         return Err(Failure::violated(message).pointing_to(place));
     };
 
-    let is_expected =
-        |status: &BudgetStatus| status.desired_healthy == available && status.expected_pods == all;
-    world.stage.await_budget(budget, &format!("keep {available} of {all}"), is_expected).await?;
+    let is_expected = |status: &BudgetStatus| {
+        status.desired_healthy == available && status.expected_pods == pod_count
+    };
+    world
+        .stage
+        .await_budget(budget, &format!("keep {available} of {pod_count}"), is_expected)
+        .await?;
     Ok(())
 }
 
@@ -140,16 +159,17 @@ async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> StepResult
     let covers_all = |status: &BudgetStatus| status.expected_pods == pods;
     let status =
         world.stage.await_budget(budget, &format!("cover {pods} pods"), covers_all).await?;
-    let kept_pods = status.desired_healthy;
-    if kept_pods > pods / 2 {
+    let kept_count = status.desired_healthy;
+    if kept_count > pods / 2 {
         return Ok(());
     }
 
     let message =
-        format!("{budget} keeps {kept_pods} of {pods} pods, so a drain may evict the majority");
+        format!("{budget} keeps {kept_count} of {pods} pods, so a drain may evict the majority");
     let title =
-        format!("the disruption budget keeps {kept_pods} of {pods} pods, expected a majority");
-    let place = world.stage.place_in_related_object(|_| vec![budget.clone()], "/spec/minAvailable");
+        format!("the disruption budget keeps {kept_count} of {pods} pods, expected a majority");
+    let place =
+        world.stage.place_in_related_object(|_redis| vec![budget.clone()], "/spec/minAvailable");
     Err(Failure::violated(message).titled(&title).pointing_to(place))
 }
 

@@ -115,28 +115,34 @@ async fn failover_limit(world: &mut World) -> StepResult<Duration> {
     Ok(Duration::from_millis(limit_ms) + 2 * ELECTION_OVERHEAD)
 }
 
-/// Returns the moment from which the time of a failover counts: that of the fault, healing or
-/// command that caused it. A command that asks for a failover may not have shown an effect yet.
+/// Brings the fault records up to date, and returns the moment from which the time of a failover
+/// counts. That is the moment of the fault, healing or command that caused it.
 async fn failover_began(world: &mut World) -> StepResult<Instant> {
     let run = run_with_updated_records(world).await?;
-    // If no fault is waiting for its failover, the last command or procedure counts as the fault.
-    if !run.has_faults() || world.fault_timeline.accepted_new_master.is_some() {
+
+    // A command such as `SENTINEL FAILOVER` can cause a failover too. If there was no fault, or an
+    // earlier step has already seen the failover of the last one, the run records the last command
+    // or procedure as the fault.
+    let has_seen_last_failover = world.fault_timeline.accepted_new_master.is_some();
+    if !run.has_faults() || has_seen_last_failover {
         tracker::count_as_fault(&run);
         world.record_faults(&run);
     }
 
-    // A "watched" fault is such a command or procedure, whose effect only polls can show.
-    let watched_fault = run.tracker.borrow().watched_fault();
-    if let Some((step, effect)) = watched_fault
+    // Such a command may not have shown an effect yet. The time then counts from when it was sent.
+    let command_as_fault = run.tracker.borrow().watched_fault();
+    if let Some((step_index, effect)) = command_as_fault
         && world.fault_timeline.awaiting_recovery().is_none()
-        && let Some(began) = effect.began.or(world.fault_timeline.first_action_since(step))
+        && let Some(began) = effect.began.or(world.fault_timeline.first_action_since(step_index))
     {
         return Ok(began);
     }
 
+    // Otherwise the time counts from the last fault or its healing, whichever is later. But if a
+    // master is frozen, replaced and only then thawed, the healing cannot have caused the
+    // promotion, so the time counts from the fault.
     let is_replaced = old_master(&run).is_ok_and(|old| has_successor(&run, &old));
     let Some(record) = world.fault_timeline.last_redis_record() else { return fault_began(world) };
-    // A healing cannot have caused a promotion that came before it.
     let was_promoted_before_healing = is_replaced
         && record.healed.is_some_and(|healed| healed.elapsed() < run.time_since_promotion());
     let began = if was_promoted_before_healing { record.began } else { record.recovery_start() };
@@ -146,6 +152,17 @@ async fn failover_began(world: &mut World) -> StepResult<Instant> {
     }
 }
 
+/// Whether a step accepts that the old master keeps its role after the fault.
+#[derive(Clone, Copy)]
+enum OldMasterRule {
+    MustBeReplaced,
+    /// It may stay if it restarts before the Sentinels consider it down. `down_after` is their
+    /// `down-after-milliseconds`.
+    MayStay {
+        down_after: Duration,
+    },
+}
+
 /// The state of a wait for a master after a fault.
 struct FailoverWait<'r> {
     run: &'r SurvivalRun,
@@ -153,9 +170,7 @@ struct FailoverWait<'r> {
     old_master: &'r Member,
     /// When the failover was caused.
     began: Instant,
-    /// The `down-after-milliseconds` of the Sentinels, if the old master may stay by restarting
-    /// within that time. `None` if it must be replaced.
-    down_after: Option<Duration>,
+    rule: OldMasterRule,
     /// How long after `began` a poll first saw the old master restarted.
     back_after: OnceCell<Duration>,
 }
@@ -183,7 +198,10 @@ impl FailoverWait<'_> {
     /// Returns how long the old master took to restart, if that was soon enough and no failover can
     /// follow any more.
     fn restart_time_if_still_master(&self, view: &HealthView) -> Option<Duration> {
-        let detection_time = self.down_after? + ELECTION_OVERHEAD;
+        let OldMasterRule::MayStay { down_after } = self.rule else { return None };
+        let detection_time = down_after + ELECTION_OVERHEAD;
+
+        // Redis chooses a new run id each time that it starts.
         let restarted = view.masters().map(|(master, _)| master).find(|master| {
             master.pod == self.old_master.pod && master.run_id != self.old_master.run_id
         })?;
@@ -200,22 +218,18 @@ impl FailoverWait<'_> {
     }
 }
 
-/// Waits for a new master. With `down_after`, the old one may stay if it restarts within that time.
+/// Waits until a replica has taken over, or until `rule` lets the old master stay. The `limit`
+/// counts from `began`.
 async fn await_new_master(
     world: &mut World,
     began: Instant,
     limit: Duration,
-    down_after: Option<Duration>,
+    rule: OldMasterRule,
 ) -> StepResult {
     let run = world.run().await?;
     let old = old_master(&run)?;
-    let failover = FailoverWait {
-        run: &run,
-        old_master: &old,
-        began,
-        down_after,
-        back_after: OnceCell::new(),
-    };
+    let failover =
+        FailoverWait { run: &run, old_master: &old, began, rule, back_after: OnceCell::new() };
     let goal = if run.view().topology() == RedisTopology::Sentinel {
         "most Sentinels to name another master than"
     } else {
@@ -235,7 +249,7 @@ async fn await_new_master(
             return Err(failure.pointing_to(world.stage.place_of_monitor()));
         }
     };
-    if down_after.is_none() {
+    if matches!(rule, OldMasterRule::MustBeReplaced) {
         check_promotion_time(&run, began, limit, &outcome)?;
     }
 
@@ -245,7 +259,8 @@ async fn await_new_master(
     Ok(())
 }
 
-/// Fails if the new master was first seen more than `limit` after the fault.
+/// Fails if the new master was first seen more than `limit` after the fault. The failure is
+/// inconclusive if this machine stalled meanwhile.
 fn check_promotion_time(
     run: &SurvivalRun,
     began: Instant,
@@ -276,12 +291,15 @@ async fn await_any_master(world: &mut World) -> StepResult {
     let began = failover_began(world).await?;
     let place = world.stage.place_of_monitor();
     set_recovery_limit(world, began, limit, "the Sentinels' settings", place);
-    await_new_master(world, began, limit, Some(down_after)).await
+    await_new_master(world, began, limit, OldMasterRule::MayStay { down_after }).await
 }
 
 /// Fails if another Redis is made master within this time.
 async fn check_master_stays(world: &mut World, duration: Duration) -> StepResult {
     let run = run_with_updated_records(world).await?;
+
+    // The master that must stay is the new one if an earlier step has checked a failover. Otherwise
+    // it is the one at the time of the last fault, or the current one if there was no fault.
     let master_at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
     let master = world
         .fault_timeline
@@ -289,6 +307,7 @@ async fn check_master_stays(world: &mut World, duration: Duration) -> StepResult
         .clone()
         .or(master_at_fault)
         .unwrap_or_else(|| run.master().pod);
+
     let deadline = Instant::now() + duration;
     let initial_view = run.observation.borrow().before.view.clone();
     if initial_view.replicas().next().is_none() {
@@ -309,7 +328,8 @@ async fn check_master_stays(world: &mut World, duration: Duration) -> StepResult
     };
     confirm_master(&run, &initial_view, last_view, &master, deadline).await?;
 
-    // A Sentinel in TILT mode takes no part in a failover, so the master could not have changed.
+    // A Sentinel enters TILT mode when its process has stalled, and then takes no part in a
+    // failover. The master could not have changed, so the step must not pass.
     if run.saw_tilt() {
         let message = format!("{master} stayed master while no failover was possible");
         return Err(unless_stalled(&run, Failure::violated(message)));
@@ -327,10 +347,12 @@ fn find_rival(
     master: &str,
 ) -> Option<String> {
     for (member, redis) in view.redis().filter(|(member, _)| member.pod != master) {
-        // A cluster has other masters for its other slots.
-        let is_in_same_shard =
-            initial_view.masters().count() == 1 || member.pod == run.master().pod;
-        let counts_as_master = redis.follows.is_none() || view.votes(member) > 0;
+        // In a Redis Cluster, the masters of the other shards are no rivals. `run.master()` is the
+        // current master of the shard that is watched.
+        let has_one_shard = initial_view.masters().count() == 1;
+        let is_in_same_shard = has_one_shard || member.pod == run.master().pod;
+        let calls_itself_master = redis.follows.is_none();
+        let counts_as_master = calls_itself_master || view.votes(member) > 0;
         if is_in_same_shard && counts_as_master {
             return Some(member.pod.clone());
         }
@@ -376,6 +398,8 @@ fn has_elected_redis(view: &HealthView, pod: &str) -> bool {
 /// clients.
 async fn await_clients_on_new_master(world: &mut World, run: &SurvivalRun) -> StepResult {
     let old = old_master(run)?;
+
+    // This first wait accepts any master that the clients write to, which may still be the old one.
     let final_state = run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
     world.ensure_settled(run, "clients have not found a new master", final_state).await?;
 
@@ -383,6 +407,7 @@ async fn await_clients_on_new_master(world: &mut World, run: &SurvivalRun) -> St
     let has_new_master = |_: &HealthView| run.master().run_id != old.run_id;
     await_view(run, wait, "another master than the old one", has_new_master).await?;
 
+    // If the master has only changed now, the clients must find it once more.
     let final_state = run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
     world.ensure_settled(run, "clients have not found the new master", final_state).await
 }
@@ -396,19 +421,21 @@ declare!(another_is_master_within: IgnoresData);
 #[then(expr = "another Redis is master within {duration}")]
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> StepResult {
     let began = failover_began(world).await?;
-    set_recovery_limit(world, began, limit.0, "the document", None);
+    let place = None;
+    set_recovery_limit(world, began, limit.0, "the document", place);
     if last_fault_missed_new_master(world.run().await?.as_ref()) {
         return Err(Failure::broken(
             "the master had changed before the last fault, which did not hit the new one",
         ));
     }
-    // The old master may not stay, however soon it restarts.
-    let down_after = None;
-    await_new_master(world, began, limit.0, down_after).await
+    await_new_master(world, began, limit.0, OldMasterRule::MustBeReplaced).await
 }
 
 /// Whether the master had already changed before the last fault, and that fault did not hit the new
 /// master.
+///
+/// For example, the master is killed, a replica takes over, and then a Sentinel is killed. A check
+/// for another master would pass because of the first fault, and say nothing about the last one.
 fn last_fault_missed_new_master(run: &SurvivalRun) -> bool {
     let observation = run.observation.borrow();
     let Some(fault) = observation.faults.last() else { return false };
@@ -474,6 +501,7 @@ async fn the_master_stands_still(world: &mut World) -> StepResult {
 
     // A freeze that took much longer than planned tests nothing: the Sentinels are right to replace
     // a master that is silent for nearly all of `down-after-milliseconds`.
+    // The plan is half of that time, so 8/5 of the plan is 80% of it.
     let longest_freeze = freeze_time * 8 / 5;
     if began.elapsed() > longest_freeze {
         return Err(Failure::broken(format!(
@@ -526,11 +554,11 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
     let (ledger, comparison) = world.read_back(&run).await?;
     let old_run_ids = old_master_run_ids(&run);
 
-    let lost_by_new_master: usize = comparison
-        .missed_of
+    let lost_by_run_id = &comparison.missed_of;
+    let lost_by_new_master: usize = lost_by_run_id
         .iter()
         .filter(|(run_id, _)| !old_run_ids.contains(*run_id))
-        .map(|(_, missed)| missed)
+        .map(|(_, lost_count)| lost_count)
         .sum();
     // A phantom is a stored value that no client sent, or whose write was refused.
     if lost_by_new_master > 0 || comparison.phantom > 0 {
@@ -563,6 +591,8 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
         return Err(diagnose::lost_writes_failure(world, &run, message).await.titled(&title));
     }
 
+    // If every write from before the fault was recent enough to be lost, the checks above have
+    // accepted a total loss, which proves nothing.
     if world.has_lost_all(&ledger, &comparison) {
         return Err(Failure::skipped(
             "all writes from before the fault are lost, but all were recent; add before the \
@@ -590,8 +620,8 @@ fn old_master_run_ids(run: &SurvivalRun) -> BTreeSet<String> {
     run_ids
 }
 
-/// Counts the lost writes that were not acknowledged within `window` before the last
-/// acknowledgement of an old master.
+/// Counts the lost writes that were too old to be lost. A write may be lost only if it was
+/// acknowledged in the last `window` before an old master's final acknowledgement.
 fn count_early_losses(
     ledger: &Ledger,
     comparison: &Comparison,
@@ -635,6 +665,7 @@ async fn the_old_master_comes_back(world: &mut World) -> StepResult {
         return Box::pin(await_rejoin_of_shard(world)).await;
     }
 
+    // Taking the ledger also stops the clients, so no write is added after this.
     let ledger = world.ledger().await?;
     let run = sentinels::await_agreed_master(world).await?;
     let old_pod = old_master(&run)?.pod;
@@ -645,8 +676,9 @@ async fn the_old_master_comes_back(world: &mut World) -> StepResult {
         )));
     }
 
-    // A master that was frozen or cut off keeps its role until the Sentinels reach it. No start
-    // script can change that.
+    // Only a master that restarted must come back as a replica at once, which is the job of its
+    // start script. One that was frozen or cut off keeps its role until the Sentinels reach it, and
+    // no start script can change that.
     let has_restarted = has_ended(&old_master(&run)?, &run.view());
     if has_restarted && role_history.again_master(&old_pod).is_some() {
         let message = format!("{old_pod} came back as a master before it followed the new one");
@@ -677,7 +709,8 @@ async fn await_rejoin_of_shard(world: &mut World) -> StepResult {
     await_view(&run, wait, &goal, |view| has_caught_up(view, &old.pod, new_master)).await?;
     world.stage.note(format!("{} follows again", old.pod));
 
-    if comparison.is_whole() {
+    let has_every_write = comparison.is_whole();
+    if has_every_write {
         return Ok(());
     }
     let failure = diagnose::lost_writes_failure(world, &run, comparison.to_string()).await;
@@ -702,8 +735,8 @@ async fn each_pod_is_deleted(world: &mut World) -> StepResult {
     for instance in world.every_redis().await? {
         let delete = async |run: &SurvivalRun| delete_pod(run, &instance.name).await;
         world.inject_with(Some(RedisFaultKind::Delete.event()), delete).await?;
-        let timeout = None;
-        world.await_redis_ready(timeout).await?;
+        // Without a timeout, this waits for as long as the manifests allow.
+        world.await_redis_ready(None).await?;
     }
     Ok(())
 }

@@ -29,7 +29,8 @@ use crate::{
 use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
 
-/// Adds a caveat. `summary` is the short text on the line of the guarantee.
+/// Adds a caveat that leaves the pass valid. `summary` is the short text on the line of the
+/// guarantee, and `reason` explains it.
 pub(in crate::scenario::steps) fn add_caveat(
     world: &mut World,
     summary: &str,
@@ -47,7 +48,9 @@ pub(in crate::scenario::steps) fn add_caveat(
 pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
     Box::pin(retried::qualify_pass(world)).await?;
     qualify_same_node(world)?;
-    // The remaining caveats do not apply to a generic scenario, whose tags name its fault.
+
+    // The remaining caveats do not apply to the scenarios that `verify PATH` runs on any manifests.
+    // The tags of such a scenario name its fault.
     if world.stage.case.tagged_event().is_some() {
         return Ok(());
     }
@@ -81,8 +84,11 @@ pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Whether the scenario ran an operation that may have been meant as a restart. In a user's own
-/// scenario, no step shows what was meant. The operations of the built-in scenarios are known.
+/// Whether the scenario ran an operation that may have been meant as a restart.
+///
+/// A user's procedure may run `kubectl delete pod` with a selector that matches nothing, and no
+/// step shows whether a restart was meant. There is no such doubt in a built-in scenario, whose
+/// operations are known, or in one that ends with the check of a backup.
 fn may_have_meant_restart(world: &World) -> bool {
     let case = &world.stage.case;
     let is_backup =
@@ -117,7 +123,8 @@ fn found_data_on_node(
     master: &Member,
 ) -> bool {
     let before = &observation.before.view;
-    if before.replicas().next().is_some() {
+    let has_replica_as_other_source = before.replicas().next().is_some();
+    if has_replica_as_other_source {
         return false;
     }
 
@@ -145,6 +152,8 @@ fn is_pinned_to_node(object: &Object) -> bool {
         ["nodeSelector", "affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution"];
     let selectors: String =
         selector_fields.into_iter().filter_map(field).map(ToString::to_string).collect();
+
+    // A selector names a node by its hostname label, or by `metadata.name` in `matchFields`.
     field("nodeName").is_some()
         || selectors.contains("kubernetes.io/hostname")
         || selectors.contains("metadata.name")
@@ -184,27 +193,32 @@ async fn qualify_spared_pods(world: &mut World) -> StepResult {
 
 /// Adds a caveat if the steps from this index on did not restart Redis. A check that data or
 /// readiness has outlasted those steps proves little then.
-pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(world: &mut World, step: usize) {
-    // A restore needs no restart.
+pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(
+    world: &mut World,
+    first_step: usize,
+) {
+    // A scenario that deletes the data and then restores it proves its point without a restart.
     if world.premises.data_was_deleted {
         return;
     }
 
-    if world.fault_timeline.has_hit_redis_since(step) {
-        // The fault that hit Redis was checked before a later operation, which had no effect.
-        if world.fault_timeline.awaiting_recovery().is_none() {
+    if world.fault_timeline.has_hit_redis_since(first_step) {
+        // For example, Redis is killed and checked, and then a procedure deletes no pod. The second
+        // check must not take credit for the first fault.
+        let was_checked_before_last_operation = world.fault_timeline.awaiting_recovery().is_none();
+        if was_checked_before_last_operation {
             add_caveat(
                 world,
                 "Redis did not restart again",
                 "the commands since the check of the last fault ended no Redis",
             );
         }
-    } else if world
-        .fault_timeline
-        .records
-        .range(step..)
-        .any(|(_, record)| record.has_hit_anything())
-    {
+        return;
+    }
+
+    let mut records = world.fault_timeline.records.range(first_step..);
+    let has_hit_other_workload = records.any(|(_, record)| record.has_hit_anything());
+    if has_hit_other_workload {
         add_caveat(
             world,
             "Redis did not restart",
@@ -239,6 +253,8 @@ fn relies_on_page_cache(run: &SurvivalRun) -> bool {
     let observation = run.observation.borrow();
     let before = &observation.before.view;
     for (shard, master) in observation.shards.iter().zip(run.shard_masters()) {
+        // Such a master is a former replica, or one that the fault spared. It has its data in
+        // memory.
         let ran_on_another_node = before
             .redis()
             .any(|(old, _)| old.pod == master.pod && !pods_on_stopped_nodes.contains(&old.pod));
@@ -259,6 +275,9 @@ pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
     }
 
     let observation = run.observation.borrow();
+
+    // A procedure names no kind of fault. It counts as a killed container if the master's pod is
+    // still the same, and otherwise as a deleted pod.
     let has_same_pod = observation.before.view.redis().any(|(old, _)| old.uid == run.master().uid);
     let event = match observation.event {
         Some(event) => event,
@@ -276,15 +295,20 @@ pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
 /// existing snapshot would survive the event.
 fn would_keep_a_snapshot(shard: &ShardRecord, event: Event) -> bool {
     let persistence = &shard.persistence;
-    // `BesideClaim` means that the container mounts a claim, but not at the data directory.
-    let is_on_volume =
-        persistence.storage != StorageKind::BesideClaim && !persistence.has_misplaced_volume;
-    // A snapshot survives wherever an append-only file would.
-    let with_append_only = PersistenceSetup { append_only: true, ..persistence.clone() };
-    let has_lasting_storage = persistence.source.is_some();
-    let keeps_files =
-        has_lasting_storage || (is_on_volume && with_append_only.guarantee(event).is_some());
     let has_only_snapshots = persistence.snapshots && !persistence.append_only;
+
+    // `source` names the claim or hostPath that holds the data directory, if there is one.
+    let outlives_pod = persistence.source.is_some();
+
+    // Other storage survives only some events, as an `emptyDir` survives a killed container. A
+    // snapshot survives wherever an append-only file would, so ask what that setup would guarantee.
+    let with_append_only = PersistenceSetup { append_only: true, ..persistence.clone() };
+    // `BesideClaim` means that the container mounts a claim, but not at the data directory.
+    let is_volume_misplaced =
+        persistence.storage == StorageKind::BesideClaim || persistence.has_misplaced_volume;
+    let keeps_files =
+        outlives_pod || (!is_volume_misplaced && with_append_only.guarantee(event).is_some());
+
     has_only_snapshots && keeps_files && !event.spec().graceful
 }
 
@@ -293,7 +317,11 @@ fn would_keep_a_snapshot(shard: &ShardRecord, event: Event) -> bool {
 pub(super) fn qualify_restart_without_policy(world: &mut World, run: &SurvivalRun) -> StepResult {
     let observation = run.observation.borrow();
     let Some(fault) = observation.faults.last() else { return Ok(()) };
-    let was_started_on_purpose = !fault.stops.is_empty()
+
+    // No restart policy is needed if the scenario itself starts Redis again: in a script that stops
+    // or restarts the container, or in a step that heals the fault.
+    let was_stopped_by_script = !fault.stops.is_empty();
+    let was_started_on_purpose = was_stopped_by_script
         || world.fault_timeline.last_redis_record().is_some_and(|record| record.healed.is_some());
     let has_restarted = run
         .view()

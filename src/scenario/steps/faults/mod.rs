@@ -51,8 +51,8 @@ impl From<FaultError> for Failure {
         match error {
             FaultError::Target(error) => error.into(),
             FaultError::Traffic(error) => error.into(),
-            // A drain could not evict the pod. Manifests that prevent an eviction guarantee nothing
-            // about it.
+            // A drain could not evict the pod, for example because a PodDisruptionBudget forbids
+            // it. Such manifests guarantee nothing about an eviction, so the scenario is skipped.
             FaultError::Kept(reason) => {
                 Self::skipped(format!("the manifests keep the pod where it is: {reason}"))
             }
@@ -71,18 +71,25 @@ impl World {
         inject: impl AsyncFnOnce(&SurvivalRun) -> StepResult<T>,
     ) -> StepResult<T> {
         let run = self.steady_run().await?;
+
+        // Later checks may need to know which applications listened to Redis before the fault.
         Box::pin(workers::watch_listeners(self)).await?;
         // The writes must be older than the loss that the scenario allows, or no check could fail.
         self.age_writes(&run).await?;
         Box::pin(self.start_clients_before_restore(&run)).await?;
         run.prepare_fault(similar_event).await?;
 
+        // A step may inject several faults, as when it deletes each pod in turn. Save what is known
+        // about the previous one, because the run times only the latest recovery.
         self.record_faults(&run);
         record::keep_last_recovery(self, &run);
+
         if similar_event.is_some_and(|event| event.spec().graceful) {
             // The verdict now depends on how Redis behaves when it is asked to stop.
             self.stage.assumptions.mark_topic(VerdictTopic::Stop);
         }
+        // After a step such as `"power-cut" happens to it`, checks require the recovery from that
+        // event. This fault ends that requirement.
         self.engine.is_after_event = false;
 
         let result = inject(&run).await;
@@ -94,8 +101,12 @@ impl World {
     pub(super) async fn heal(&mut self) -> StepResult {
         let run = self.run().await?;
         record_fault_healing(self, "the fault is healed");
+
+        // `run.heal()` fails if the run has no lasting fault. That is the right answer to a
+        // scenario with nothing to heal, but not to one that has only stopped an application.
         let has_stopped_applications = !self.fault_timeline.stopped_applications.is_empty();
-        if !has_stopped_applications || run.has_lasting_fault() {
+        let has_only_applications_to_heal = has_stopped_applications && !run.has_lasting_fault();
+        if !has_only_applications_to_heal {
             Box::pin(run.heal()).await?;
             run.tracker.borrow_mut().record_healing();
         }
@@ -111,7 +122,6 @@ pub(super) async fn inject_fault(
     kind: RedisFaultKind,
 ) -> StepResult {
     let is_built_in = world.stage.case.is_built_in();
-    let mut similar_kind = kind;
     if kind == RedisFaultKind::Stop {
         // The built-in scenarios expect that the pod stays away. A user's scenario may be about the
         // operator that replaces it.
@@ -122,13 +132,14 @@ pub(super) async fn inject_fault(
             ));
         }
         world.stage.assumptions.mark_topic(VerdictTopic::Stop);
-        // A Compose service that is stopped keeps its container.
-        if world.stage.redis()?.is_from_compose {
-            similar_kind = RedisFaultKind::Kill;
-        }
     }
 
-    // The built-in scenarios are about Kubernetes, and ask for no Compose restart policy.
+    // A stopped Compose service keeps its container, so it may lose only what a kill would lose.
+    let is_compose_stop = kind == RedisFaultKind::Stop && world.stage.redis()?.is_from_compose;
+    let similar_kind = if is_compose_stop { RedisFaultKind::Kill } else { kind };
+
+    // The built-in scenarios are about Kubernetes, which restarts a container that has ended. Only
+    // a user's scenario follows the `restart` policy of a Compose service.
     let follows_restart_policy = !is_built_in;
     let inject =
         async |run: &SurvivalRun| hit_victims(run, victim, kind, follows_restart_policy).await;
@@ -177,13 +188,19 @@ async fn hit_victims(
     kind: RedisFaultKind,
     follows_restart_policy: bool,
 ) -> StepResult<InjectionOutcome> {
+    // After an earlier fault such as a kill, a failover may be under way. Wait until there is a
+    // master again before choosing it as the victim.
     let may_be_recovering = run.has_faults() && !run.has_lasting_fault();
     if matches!(victim, Victim::Redis | Victim::Master) && may_be_recovering {
-        let limit = None;
-        run.await_masters(limit).await?;
+        let default_limit = None;
+        run.await_masters(default_limit).await?;
     }
 
     let victims = run.choose_victims(victim).await?;
+
+    // `end_without_restart` injects the fault itself and returns `true` if the victims are Compose
+    // containers that Docker would leave stopped, and another server can take over. Otherwise it
+    // does nothing.
     let stays_down =
         follows_restart_policy && Box::pin(run.end_without_restart(kind, &victims)).await?;
     if !stays_down {
@@ -230,6 +247,8 @@ async fn a_victim_is_hit(
     victim: words::Victim,
     fault: words::Fault,
 ) -> StepResult {
+    // "Redis is isolated" cuts it off from its clients too (`Disconnect`). Any other victim, such
+    // as the master, is cut off only from the other Redis and Sentinel pods (`Isolate`).
     let kind = match (victim.0, fault.0) {
         (Victim::Redis, RedisFaultKind::Isolate) => RedisFaultKind::Disconnect,
         (_, kind) => kind,

@@ -81,6 +81,8 @@ async fn the_replacement_is_pending(world: &mut World) -> StepResult {
         return Err(volume_not_bound_failure(&redis, &message));
     }
 
+    // Kubernetes replaces the pod only after it has noticed the lost node, and after the pod's
+    // toleration of an unreachable node has run out.
     let toleration = fault::unreachable_toleration(&run.deployment.pod(&old_redis).json);
     let limit = toleration + NODE_MONITOR_TIMEOUT + world.stage.default_timeout();
     let goal = format!("a pod of {} that waits for a volume on {}", redis.workload, old_redis.node);
@@ -104,8 +106,8 @@ async fn poll_replacement(
             return Ok(Look::Ready(reason.clone()));
         }
 
-        // A StatefulSet creates no replacement before it knows that the old pod of that name has
-        // ended.
+        // With a StatefulSet, no Pending pod may ever appear. It creates no replacement before it
+        // knows that the old pod of that name has ended, which a lost node cannot report.
         let is_old_pod = member.uid == old_redis.uid;
         if is_old_pod && member.terminating && redis.workload.kind == "StatefulSet" {
             return Ok(Look::Ready(format!(
@@ -141,15 +143,17 @@ async fn the_nodes_are_drained(world: &mut World) -> StepResult {
     let drain = async |run: &SurvivalRun| drain_each_node(run, limit).await;
     world.inject_with(Some(Event::NodeDrained), drain).await?;
 
-    let timeout = None;
-    world.await_redis_ready(timeout).await?;
-    sentinels::await_settled(world).await.map(drop)
+    // Without a timeout, this waits for as long as the manifests allow.
+    world.await_redis_ready(None).await?;
+    sentinels::await_settled(world).await?;
+    Ok(())
 }
 
 /// Drains and reopens the node of each Redis. `limit` is how long a budget may block an eviction.
 async fn drain_each_node(run: &SurvivalRun, limit: Duration) -> StepResult {
     for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
         match run.drain(member, limit).await {
+            // `Kept` means that the pod could not be evicted within the limit.
             Err(survival::SurvivalError::Fault(error)) if matches!(*error, FaultError::Kept(_)) => {
                 let node = &member.node;
                 return Err(Failure::violated(format!(
@@ -171,7 +175,7 @@ declare!(the_whole_cluster_is_restarted: InjectsFault, DisturbsCluster);
 #[when("the whole cluster is stopped and started")]
 async fn the_whole_cluster_is_restarted(world: &mut World) -> StepResult {
     world.inject_with(Some(Event::PodForceDeleted), restart_cluster).await?;
-    // The pod from which the steps send their requests was stopped too.
+    // The client pod, from which steps send their requests, was stopped too, so forget it.
     world.data.client = None;
     Ok(())
 }
@@ -185,6 +189,7 @@ async fn restart_cluster(run: &SurvivalRun) -> StepResult {
     run.stop_clients().await?;
     run.begin_fault(&run.view().members, "is stopped with the whole cluster");
     target.restart_everything().await?;
+    // Everything has been started again, so the time of the recovery counts from now.
     run.tracker.borrow_mut().record_healing();
 
     let wait = Until::within(STOP_TIMEOUT).on(target.changes());
@@ -200,6 +205,7 @@ async fn poll_process_end(
 ) -> Result<Look<()>, FaultError> {
     Ok(match target.process(container).await {
         Ok(process) if process == *old_process => Look::NotYet("the same process runs".into()),
+        // The container has a new process, or none that can be read.
         _ => Look::Ready(()),
     })
 }

@@ -61,8 +61,10 @@ async fn cut_links(
     let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
     run.begin_fault(members, description);
 
-    // The link between the first two pods proves that packets are lost.
+    // A connection between the first two pods is tried before and after the cut, as proof that
+    // packets are lost.
     let link_check = run.link_check(&members[0], member_in_second_pod)?;
+    // The fault is in the links between the pods, so no single pod counts as its victim.
     let no_victims: &[Member] = &[];
     Ok(run.cut(no_victims, links, loss, Some(link_check)).await?)
 }
@@ -76,8 +78,9 @@ async fn the_sentinels_are_cut_off(world: &mut World) -> StepResult {
     let roles = world.stage.roles()?;
     let redis = world.stage.redis()?;
 
-    // If Sentinels run in the pods of Redis, the master counts as down before anything happens to
-    // it.
+    // If each Sentinel shares a pod with a Redis, cutting the pods apart also cuts the master off
+    // from the other Sentinels. They then consider it down although no fault has hit it, so the
+    // report must say why.
     let shares_pods =
         roles.sentinels.iter().any(|sentinel| sentinel.server.id.workload == redis.workload);
     let description = if shares_pods {
@@ -153,7 +156,7 @@ async fn it_stops_acknowledging(world: &mut World) -> StepResult {
 /// Tries one write. The result is ready, with the error, once Redis refuses the write: as an
 /// isolated master (`NOREPLICAS`) or as a replica (`READONLY`).
 async fn poll_write_refusal(run: &SurvivalRun, endpoint: &Endpoint) -> StepResult<Look<String>> {
-    // The key does not exist, so this write changes nothing.
+    // Deleting a key that never exists changes nothing, but Redis refuses it like any other write.
     let absent_key = NOBODYS;
     let reply = run.deployment.client.command(endpoint, &["UNLINK", absent_key]).await?;
     Ok(match &reply.answer {
@@ -174,10 +177,14 @@ async fn poll_write_refusal(run: &SurvivalRun, endpoint: &Endpoint) -> StepResul
 #[then(expr = "two masters accepted writes at the same time for at most {int} seconds")]
 async fn never_were_two_writable(world: &mut World, seconds: u64) -> StepResult {
     let role_history = roles_over_time(world.run().await?.as_ref()).await?;
+
+    // If only one server was ever master, there was no failover to look back at.
     let masters = role_history.masters();
     if masters.len() < 2 {
         return Err(Failure::broken(format!("no other master was seen than {masters:?}")));
     }
+
+    // This is the longest period in which two servers accepted writes.
     let Some(overlap) = role_history.two_writable() else {
         world.stage.note(format!("one after the other took writes: {}", masters.join(", ")));
         return Ok(());

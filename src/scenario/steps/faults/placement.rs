@@ -119,13 +119,16 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> StepResult {
         );
     };
 
-    // The pods are copies of one template, so the rule must select the template itself.
+    // Ask whether the rule keeps one pod away from another. The template stands for both, because
+    // all pods are copies of it. It gets their namespace, to which a rule may be limited.
     let namespace = object.namespace();
     pod_template["metadata"]["namespace"] = namespace.into();
     let manifests = world.stage.written_manifests()?;
     match PodSeparation::requested_by(&manifests, &pod_template, &pod_template) {
         PodSeparation::Required | PodSeparation::Preference => {}
         by_node_label @ PodSeparation::NodeLabel(_) => add_separation_caveat(world, by_node_label),
+        // The labels match, as checked above. So only its namespaces can make the rule miss the
+        // pods.
         PodSeparation::Chance => {
             let message = format!(
                 "the anti-affinity is for other namespaces than {namespace}, where Redis runs"
@@ -134,13 +137,17 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> StepResult {
                 .pointing_to(place)
                 .fixed_by("Remove `namespaces` and `namespaceSelector` from the anti-affinity.");
 
-            let has_namespace = manifests
+            let has_namespace_object = manifests
                 .of_kind("Namespace")
                 .any(|namespace_object| namespace_object.name() == namespace);
             let needs_namespace_labels =
                 spreading_terms(&pod_template).any(|term| !term["namespaceSelector"].is_null());
-            // Manifests without a namespace may be applied to any.
-            if namespace == "default" || (needs_namespace_labels && !has_namespace) {
+            // The rule may still be right in production. Manifests that name no namespace are read
+            // as `default`, but may be applied to any. And a `namespaceSelector` matches the labels
+            // of a Namespace object, which the manifests may not contain.
+            let may_run_in_any_namespace = namespace == "default";
+            let are_labels_unknown = needs_namespace_labels && !has_namespace_object;
+            if may_run_in_any_namespace || are_labels_unknown {
                 let reason_to_skip = "the manifests do not describe the namespace of Redis";
                 // `unless` turns the violation into a skipped check.
                 return Err(failure.unless(Some(reason_to_skip.into())));
@@ -186,6 +193,7 @@ declare!(only_so_many_take_pods: NeedsNodes, DisturbsCluster);
 #[when(expr = "only {int} nodes are schedulable")]
 async fn only_so_many_take_pods(world: &mut World, count: usize) -> StepResult {
     let target = world.stage.target().await?;
+    // The cluster needs one node more than `count`, or there would be none to close.
     let nodes_needed = u32::try_from(count).unwrap_or(u32::MAX) + 1;
     target.capability(Capability::Nodes(nodes_needed)).await?;
 
@@ -196,8 +204,10 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> StepResult {
         world.data.cordoned.push(name);
     }
 
-    // If nothing is applied yet, no pod has used the extra nodes, so the report need not name them.
-    if world.stage.applied().is_err() {
+    // `Given a cluster with 3 nodes` makes the report say so if the cluster has more. That remark
+    // is not needed if the extra nodes are closed before any pod could use them.
+    let is_nothing_applied = world.stage.applied().is_err();
+    if is_nothing_applied {
         world.stage.assumptions.withdraw(AssumptionKind::MoreNodes);
     }
     Ok(())
@@ -235,8 +245,8 @@ async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> StepResult {
             .titled("no claim holds the data directory of Redis"));
     };
 
-    // Without the quotes, the name could match a part of another claim's name, or a word of the
-    // scheduler's message.
+    // The scheduler's message has the name of the claim in quotes. Without them, `data` would also
+    // match the claim `data-2`, or a word of the message.
     await_pending(world, &[format!("\"{claim}\"").as_str()]).await
 }
 
@@ -248,15 +258,17 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> StepResult {
     let target = world.stage.existing_target().cloned().ok_or_else(|| {
         Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
     })?;
-    let wait = Until::within(PENDING_TIMEOUT)
+    let pending_wait = Until::within(PENDING_TIMEOUT)
         .on(target.changes())
         .met(goal, || poll_pending(target.as_ref(), &redis, reasons));
 
-    // A StatefulSet creates no further pod while one crashes, so a crash ends the wait. The outer
-    // error is that crash, which blocks the check. The inner result is that of the wait itself.
+    // A StatefulSet creates no further pod while one crashes, so the Pending pod would never come.
+    // Such a crash ends the wait, and counts as a failure before the check (`blocked`). The wait's
+    // own result is wrapped in `Ok`, so that its failure is not marked in that way.
+    let wrapped_wait = async { Ok(pending_wait.await) };
     let wait_result = world
         .stage
-        .await_unless_start_fails(std::slice::from_ref(&redis.workload), async { Ok(wait.await) })
+        .await_unless_start_fails(std::slice::from_ref(&redis.workload), wrapped_wait)
         .await
         .map_err(Failure::blocked)?;
     let refusal = wait_result?;

@@ -2,7 +2,8 @@
 //! workload has no ready pod, and whether a rollout is under way.
 //!
 //! A step such as a shell command may restart anything, and only the cluster (the *target*) can
-//! show what it did. The *old pods* are those that ran when the step began.
+//! show what it did. The *old pods* are those that ran when the step began. Kubernetes raises an
+//! object's *generation* each time that its `spec` changes.
 
 use crate::{
     manifest::{
@@ -36,7 +37,7 @@ struct WatchedWorkload {
     old_pods: Vec<Value>,
     /// Whether a process of an old pod has ended since.
     has_lost_process: bool,
-    /// The time of the last poll, if no pod was ready then.
+    /// The time of the previous poll, if it found no ready pod. `None` if it found one.
     last_unready_poll: Option<Instant>,
     /// The total time without a ready pod.
     unready_for: Duration,
@@ -53,8 +54,8 @@ struct WatchedResource {
 }
 
 impl WatchedWorkload {
-    /// Whether the workload's controller or its operator is going to delete a pod. This also notes
-    /// when the operator's resource has changed.
+    /// Reads the workload from the cluster, and returns whether its controller or its operator is
+    /// going to delete a pod. This also notes when the operator's custom resource has changed.
     async fn is_outdated(&mut self, target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
         if let Some(resource) = &mut self.custom_resource
             && generation_of(target, &resource.key).await? != resource.generation
@@ -65,24 +66,35 @@ impl WatchedWorkload {
         Ok(live.is_some_and(|live| self.will_lose_pod(&live)))
     }
 
-    /// Like [`Self::is_outdated`], given the live object of the workload.
+    /// Whether the workload's controller or its operator is going to delete a pod. `live` is the
+    /// workload as it is in the cluster now.
     fn will_lose_pod(&self, live: &Value) -> bool {
         let resource_changed_at =
             self.custom_resource.as_ref().and_then(|resource| resource.changed_at);
         if live["metadata"]["generation"] == self.generation {
-            // The operator may not have passed the change on yet.
+            // The workload is unchanged. But if the step has just edited the custom resource, the
+            // operator may still be about to change it.
             return resource_changed_at.is_some_and(|time| time.elapsed() < OPERATOR_DELAY);
         }
-        // With `OnDelete`, an operator deletes the pods itself.
+
+        // With the update strategy `OnDelete`, the controller deletes no pod. An operator then
+        // deletes those of the older template itself.
         has_outdated_pods(live) || (resource_changed_at.is_some() && has_old_pods(live))
     }
+}
+
+/// How many old pods a workload still has. A rollout makes progress while these numbers change.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct OldPodCounts {
+    remaining: usize,
+    /// How many of the remaining pods are terminating.
+    terminating: usize,
 }
 
 /// A workload whose old pods have not all gone.
 pub(super) struct UnfinishedRollout {
     pub(super) workload: ObjectKey,
-    /// The number of old pods that are left, and then the number of those that are terminating.
-    pub(super) progress: (usize, usize),
+    pub(super) old_pod_counts: OldPodCounts,
     /// Why a new pod cannot start.
     pub(super) obstacle: Option<String>,
 }
@@ -138,9 +150,14 @@ impl PodWatch {
                 .any(|pod| pod_belongs_to(pod, key) && !is_terminating(pod) && holds(pod, "Ready"));
             if has_ready_pod {
                 workload.last_unready_poll = None;
-            } else if let Some(previous_poll) = workload.last_unready_poll.replace(now) {
+                continue;
+            }
+
+            // The time between two polls counts only if neither of them found a ready pod.
+            if let Some(previous_poll) = workload.last_unready_poll {
                 workload.unready_for += now - previous_poll;
             }
+            workload.last_unready_poll = Some(now);
         }
         Ok(pods)
     }
@@ -161,7 +178,7 @@ impl PodWatch {
     }
 
     /// Returns the workloads that the step changed, and whose controller leaves pods of the old
-    /// version running.
+    /// version running. That happens with `paused`, `OnDelete` or a `partition`.
     pub(super) async fn partly_updated_workloads(
         &self,
         target: &dyn Target,
@@ -187,10 +204,10 @@ impl PodWatch {
     ) -> StepResult<Option<UnfinishedRollout>> {
         // A controller counts a pod as replaced only after it has deleted that pod. So the
         // workloads are read first and the pods last, and no deletion is missed in between.
-        let mut outdated = Vec::new();
+        let mut about_to_lose_pod = Vec::new();
         for (key, workload) in &mut self.0 {
             if workload.is_outdated(target, key).await? {
-                outdated.push(key.clone());
+                about_to_lose_pod.push(key.clone());
             }
         }
 
@@ -201,11 +218,15 @@ impl PodWatch {
                 .filter(|pod| pod_belongs_to(pod, key))
                 .partition(|pod| find_same_pod(pod, &workload.old_pods).is_some());
             let terminating_count = old_pods.iter().filter(|pod| is_terminating(pod)).count();
-            if terminating_count == 0 && !outdated.contains(key) {
+            if terminating_count == 0 && !about_to_lose_pod.contains(key) {
                 continue;
             }
 
+            // While an old pod is terminating, the rollout is still moving. Otherwise, look for a
+            // new pod that holds it up, such as one that still crashes after `RESTARTS` restarts.
             let obstacle = if terminating_count == 0 {
+                // The empty name matches no container, so a main container's missing image does not
+                // count as an obstacle.
                 let no_main_container = "";
                 new_pods
                     .into_iter()
@@ -215,7 +236,10 @@ impl PodWatch {
             };
             return Ok(Some(UnfinishedRollout {
                 workload: key.clone(),
-                progress: (old_pods.len(), terminating_count),
+                old_pod_counts: OldPodCounts {
+                    remaining: old_pods.len(),
+                    terminating: terminating_count,
+                },
                 obstacle: obstacle.map(|obstacle| obstacle.words),
             }));
         }
@@ -223,6 +247,7 @@ impl PodWatch {
     }
 }
 
+/// Returns the object's `metadata.generation`, or null if the object does not exist.
 async fn generation_of(target: &dyn Target, key: &ObjectKey) -> StepResult<Value> {
     Ok(target.get(key).await?.unwrap_or_default()["metadata"]["generation"].clone())
 }
@@ -295,8 +320,10 @@ fn has_outdated_pods(workload: &Value) -> bool {
         return false;
     }
 
+    // The counts are out of date until the controller has seen the latest change of the `spec`.
     let has_unseen_change = number("/status/observedGeneration") < number("/metadata/generation");
-    if has_unseen_change || counts.current > counts.desired {
+    let has_surplus_pods = counts.current > counts.desired;
+    if has_unseen_change || has_surplus_pods {
         return true;
     }
 

@@ -31,15 +31,17 @@ const RESTART_BACKOFF: Duration = Duration::from_secs(10);
 /// The least extra time that a probe gets beyond its own limit.
 const MIN_MARGIN: Duration = Duration::from_secs(2);
 
-/// Whether the victim's container has been restarted or replaced.
+/// Polls once, and returns whether the victim's container has been restarted or replaced.
 async fn has_restarted(run: &SurvivalRun, victim: &Member) -> StepResult<bool> {
     let view = run.poll().await?;
     let current = view
         .members
         .iter()
         .find(|member| member.uid == victim.uid && member.container == victim.container);
+    // If no member has the victim's uid any more, its pod was replaced.
     let Some(current) = current else { return Ok(true) };
 
+    // Redis chooses a new run id each time that it starts. One that does not answer shows none.
     let has_new_process = current.run_id.is_some() && current.run_id != victim.run_id;
     Ok(current.restarts > victim.restarts || has_new_process)
 }
@@ -159,8 +161,8 @@ async fn poll_endpoints(
     namespace: &str,
     service: &str,
 ) -> StepResult<Look<()>> {
-    // The restart is read before the endpoints. A restarted container has left the Service because
-    // of its liveness probe, whatever its readiness probe said.
+    // A container that its liveness probe restarts leaves the Service too, whatever its readiness
+    // probe said. That must not count as a pass, so the restart is read first.
     let was_restarted = has_restarted(run, victim).await?;
     let slices = target.list("EndpointSlice", Some(namespace)).await?;
     if is_ready_endpoint(&slices, service, address) {
@@ -191,6 +193,8 @@ fn blame_readiness_probe(
     }
     failure = failure.pointing_to(world.stage.place_of_field("/readinessProbe"));
 
+    // An earlier step may have seen an isolated master refuse writes. If its pod is still ready,
+    // the probe misses exactly that case.
     let is_ready = run.view().redis().any(|(member, _)| member.uid == victim.uid && member.ready);
     let refuses_writes = world.data.refusing_since.is_some();
     if is_ready && refuses_writes {
@@ -231,7 +235,9 @@ async fn it_is_restarted(world: &mut World) -> StepResult {
     let run = world.run().await?;
     let clock_start = fault_began(world)?;
     let victim = last_victim(&run)?;
-    // Any other fault restarts the container without the probe.
+
+    // The restart says something about the probe only if Redis is frozen or isolated. After a kill,
+    // for example, the container is restarted without any probe. The scenario then cannot pass.
     let is_frozen_or_isolated = run.is_under_lasting_fault(&victim) && !run.has_stopped_pods();
     let refuses_writes = world.data.refusing_since.is_some();
     let may_fail_probe = is_frozen_or_isolated || refuses_writes;
@@ -279,13 +285,16 @@ async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
         world.stage.start_timeout()? + world.stage.redis_grace_period()? + RESTART_BACKOFF;
     if world.engine.run.is_some() {
         let run = run_with_updated_records(world).await?;
+
+        // Each Redis pod that the fault hit gets the whole time. The fault may have hit Sentinel
+        // pods too, so the count is capped at the number of Redis pods.
         let pods_hit = run.observation.borrow().faults.last().map_or(1, |fault| fault.pods.len());
         let are_sentinels = false;
-        let redis_pods = run.expected_pods(are_sentinels);
-        let restarts = pods_hit.min(redis_pods).max(1);
-        limit *= u32::try_from(restarts).unwrap_or(1);
+        let redis_pod_count = run.expected_pods(are_sentinels);
+        let restart_count = pods_hit.min(redis_pod_count).max(1);
+        limit *= u32::try_from(restart_count).unwrap_or(1);
 
-        // Only the liveness probe ends a fault that is not healed.
+        // A Redis that is still frozen comes back only after its liveness probe has failed.
         if run.has_lasting_fault() {
             limit += probe_limit(world, "livenessProbe")?.map(with_margin).unwrap_or_default();
         }

@@ -25,15 +25,20 @@ use std::{
 };
 
 /// The effects of one step. It is empty if nothing was seen to happen.
+///
+/// The first times follow each other. For example, a step with a shell procedure starts, prepares
+/// the clients, and then takes its action: it runs the script. The fault begins when Redis is
+/// affected.
 #[derive(Debug, Default)]
 pub(super) struct FaultRecord {
-    /// When the step started, if it is a `When` that does more than wait.
+    /// When the step started. It is set only for a `When` step that does more than wait.
     pub(super) started: Option<Instant>,
     /// Whether the step failed. A scenario that a user drives from Rust code may go on after that.
     pub(super) has_failed: bool,
-    /// When the step acted, after its preparations.
+    /// When the step sent its command or ran its procedure, after its preparations.
     pub(super) acted: Option<Instant>,
-    /// Whether the step is an operation, as the module's documentation defines it.
+    /// Whether the step is an operation: a procedure, a changed variant of the manifests or a
+    /// command such as `SHUTDOWN`, whose effect only polls can show.
     pub(super) is_operation: bool,
     /// When the fault took effect.
     pub(super) began: Option<Instant>,
@@ -44,7 +49,8 @@ pub(super) struct FaultRecord {
     pub(super) earlier_faults: Vec<EarlierFault>,
     /// Tracks the pods of all workloads from the start of the step.
     pub(super) pods: PodWatch,
-    /// Whether no rollout that the step caused is left to wait for.
+    /// Whether later steps no longer wait for a rollout that this step caused. The rollout may have
+    /// finished or be stuck.
     pub(super) is_rolled_out: bool,
     /// Whether the step ended an earlier fault.
     pub(super) is_healing: bool,
@@ -58,7 +64,7 @@ pub(super) struct FaultRecord {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlierFault {
     pub(super) began: Instant,
-    /// The health that polls showed until the next fault. It is empty if the step did not wait for
+    /// When polls saw Redis recover before the next fault. It is empty if the step did not wait for
     /// a recovery.
     pub(super) health: RecoveryTimes,
 }
@@ -82,6 +88,7 @@ impl FaultRecord {
 
     /// Whether the step hit Redis, injected a fault into an application, or ended any process.
     pub(super) fn has_hit_anything(&self) -> bool {
+        // A fault that began without any effect on Redis was aimed at an application.
         let hit_application = self.began.is_some() && self.redis_impact == RedisImpact::None;
         self.redis_impact == RedisImpact::Hit
             || hit_application
@@ -113,9 +120,11 @@ pub(crate) struct FaultTimeline {
     pub(in crate::scenario::steps) has_read_stale_replica: bool,
     /// Why the rollout of the last operation does not finish.
     pub(super) stuck_rollout: Option<String>,
-    /// How often each Compose application without a restart policy had crashed before the first
-    /// fault, by the uid of its pod. For a pod that appeared later, it is the count at the time
-    /// when the pod was first seen running.
+    /// The number of crashes that do not count as an effect of a fault, by the uid of the pod. It
+    /// covers the Compose applications that have no restart policy.
+    ///
+    /// For a pod that ran before the first fault, these are its crashes until then. For a later
+    /// pod, they are its crashes until it was first seen running.
     pub(super) crashes_before: BTreeMap<String, i64>,
 }
 
@@ -127,10 +136,13 @@ impl FaultTimeline {
         last_fault.or_else(|| self.records.values().rfind(|record| record.is_operation)?.acted)
     }
 
-    /// Returns when the last fault of this step or a later one took effect. Without a fault,
-    /// returns when the last `When` among those steps started.
-    pub(in crate::scenario::steps) fn last_change_since(&self, step: usize) -> Option<Instant> {
-        let newest_first = || self.records.range(step..).rev().map(|(_, record)| record);
+    /// Returns when the last fault took effect, among the steps from `first_step` on. Without a
+    /// fault, returns when the last `When` among those steps started.
+    pub(in crate::scenario::steps) fn last_change_since(
+        &self,
+        first_step: usize,
+    ) -> Option<Instant> {
+        let newest_first = || self.records.range(first_step..).rev().map(|(_, record)| record);
         let last_fault = newest_first().find_map(|record| record.began);
         last_fault.or_else(|| newest_first().find_map(|record| record.started))
     }
@@ -150,9 +162,12 @@ impl FaultTimeline {
             .is_some_and(|(_, record)| record.has_failed)
     }
 
-    /// Returns when this step or a later one first did anything that may be a fault.
-    pub(in crate::scenario::steps) fn first_action_since(&self, step: usize) -> Option<Instant> {
-        self.records.range(step..).find_map(|(_, record)| record.acted)
+    /// Returns when a step from `first_step` on first did anything that may be a fault.
+    pub(in crate::scenario::steps) fn first_action_since(
+        &self,
+        first_step: usize,
+    ) -> Option<Instant> {
+        self.records.range(first_step..).find_map(|(_, record)| record.acted)
     }
 
     /// Whether an operation was run before this step.
@@ -160,23 +175,29 @@ impl FaultTimeline {
         self.records.range(..step).any(|(_, record)| record.is_operation)
     }
 
-    /// Whether a step has run a program, and not only sent commands to Redis. Pods are watched only
-    /// during a step that may end one.
+    /// Whether a step may have copied files, such as a snapshot for a backup. A step that runs a
+    /// program may, and one that only sends a command to Redis may not.
     pub(in crate::scenario::steps) fn may_have_copied_files(&self) -> bool {
+        // Pods are watched during a step that runs a program, but not during a Redis command.
         self.records.values().any(|record| record.acted.is_some() && !record.pods.is_empty())
     }
 
-    /// Whether a fault of this step or a later one has hit Redis.
-    pub(in crate::scenario::steps) fn has_hit_redis_since(&self, step: usize) -> bool {
-        self.records.range(step..).any(|(_, record)| record.redis_impact == RedisImpact::Hit)
+    /// Whether the fault of a step from `first_step` on has hit Redis.
+    pub(in crate::scenario::steps) fn has_hit_redis_since(&self, first_step: usize) -> bool {
+        self.records.range(first_step..).any(|(_, record)| record.redis_impact == RedisImpact::Hit)
     }
 
     /// Whether an operation has left the workload's processes running, so that the same processes
-    /// answered requests before and after it. Only the last fault or operation before the
-    /// workload's last request counts.
+    /// answered requests before and after it.
+    ///
+    /// For example, a scenario sends a request to `shop`, runs a procedure that was meant to
+    /// restart `shop` but deletes no pod, and sends another request. The second answer proves
+    /// nothing about a restart.
     pub(super) fn has_spared(&self, workload: &ObjectKey) -> bool {
         let Some(request_steps) = self.request_steps.get(workload) else { return false };
         let Some(last_request_step) = request_steps.last() else { return false };
+
+        // Only the last fault or operation before the workload's last request counts.
         let mut earlier_records = self.records.range(..last_request_step);
         let Some((step, record)) =
             earlier_records.rfind(|(_, record)| record.is_operation || record.has_hit_anything())
@@ -184,16 +205,18 @@ impl FaultTimeline {
             return false;
         };
 
+        // Look for a restart since the last request before that step, or since the first step if
+        // there was no such request.
         let previous_request_step = request_steps.range(..step).next_back().copied().unwrap_or(0);
         record.is_operation
             && record.pods.watches(workload)
             && !self.has_ended_since(workload, previous_request_step)
     }
 
-    /// Whether this step or a later one has ended a process of the workload.
-    pub(super) fn has_ended_since(&self, workload: &ObjectKey, step: usize) -> bool {
+    /// Whether a step from `first_step` on has ended a process of the workload.
+    pub(super) fn has_ended_since(&self, workload: &ObjectKey, first_step: usize) -> bool {
         self.records
-            .range(step..)
+            .range(first_step..)
             .flat_map(|(_, record)| record.pods.with_ended_process())
             .any(|ended| ended == workload)
     }
@@ -203,10 +226,12 @@ impl FaultTimeline {
         self.records.values_mut().rfind(|record| record.redis_impact != RedisImpact::None)
     }
 
-    /// Returns the fault that a check of recovery is about.
+    /// Returns the fault that a check of recovery is about: the last one that had an effect on
+    /// Redis.
     ///
-    /// Returns `None` if that fault was checked before a later operation. The check is then about
-    /// the operation, which had no effect on Redis.
+    /// Returns `None` if there is none, or if an operation has followed its check. For example,
+    /// Redis is killed and checked, and then a procedure deletes no pod. The next check is about
+    /// that procedure, and must not take credit for the kill.
     pub(super) fn awaiting_recovery(&mut self) -> Option<&mut FaultRecord> {
         let last_operation_step =
             self.records.iter().rfind(|(_, record)| record.is_operation).map(|(step, _)| *step);
@@ -243,7 +268,9 @@ impl World {
         self.stage.assumptions.extend(run.down_address_assumption());
         self.stage.assumptions.extend(run.unfinished_setup_assumption());
 
-        // The tracker may have seen an injection, the effect of an operation, and a healing.
+        // The tracker may have seen an injection, the effect of an operation, and a healing. The
+        // times of the injection and the healing are taken out of it, so that each is recorded only
+        // once.
         let mut tracker = run.tracker.borrow_mut();
         if let Some(began) = tracker.injected_at.take() {
             record_injection(current(self), run, began, new_faults);
@@ -253,6 +280,7 @@ impl World {
         {
             let record = self.fault_timeline.records.entry(step).or_default();
             record.began = effect.began;
+            // `effect.pods` lists the pods that the operation has hit.
             record.redis_impact =
                 if effect.pods.is_empty() { RedisImpact::Disturbed } else { RedisImpact::Hit };
         }
@@ -278,6 +306,8 @@ fn record_injection(
 ) {
     record.began = Some(began);
     record.redis_impact = RedisImpact::Hit;
+
+    // All faults but the last are earlier ones, such as the first nodes of a step that drains each.
     for earlier in faults.iter().rev().skip(1) {
         if let Some(began) = Instant::now().checked_sub(fault_age(run, earlier)) {
             record.earlier_faults.push(EarlierFault { began, health: RecoveryTimes::default() });
@@ -310,6 +340,8 @@ pub(super) fn keep_last_recovery(world: &mut World, run: &SurvivalRun) {
 pub(super) fn record_failover(world: &mut World, run: &SurvivalRun, began: Instant) {
     world.record_faults(run);
 
+    // If a command caused the failover, the new master proves that it has hit Redis. The tracker
+    // need not watch that command any longer.
     let mut tracker = run.tracker.borrow_mut();
     if let Some((step, _)) = tracker.watched_fault() {
         let record = world.fault_timeline.records.entry(step).or_default();
@@ -323,7 +355,8 @@ pub(super) fn record_failover(world: &mut World, run: &SurvivalRun, began: Insta
     }
 }
 
-/// Records that the current step lets Redis come back. Its recovery counts from `healed`.
+/// Records that the current step lets Redis come back. The recovery from the last fault counts from
+/// `healed` now, so any earlier check of that fault is forgotten.
 pub(crate) fn record_healing_of_redis(world: &mut World, healed: Instant) {
     current(world).is_healing = true;
     if let Some(record) = world.fault_timeline.last_redis_record() {
@@ -339,7 +372,7 @@ pub(crate) fn record_fault_start(world: &mut World, description: &str) {
     add_event(world, EventKind::Fault, description, Duration::ZERO);
 }
 
-/// Records that the current step heals a fault.
+/// Marks the current step as one that heals a fault, and adds the healing to the report's events.
 pub(crate) fn record_fault_healing(world: &mut World, description: &str) {
     current(world).is_healing = true;
     add_event(world, EventKind::Healed, description, Duration::ZERO);

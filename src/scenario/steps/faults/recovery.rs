@@ -2,8 +2,8 @@
 //!
 //! The time counts from the fault or its healing, however long the steps since then have taken. So
 //! a check relies on the polls that the *run* ([`SurvivalRun`]) has made meanwhile. A [`Recovery`]
-//! holds the last poll that saw a problem (`missed_at`), and the first poll since which all is well
-//! (`held_since`). The real moment of recovery lies between the two.
+//! holds the last poll that saw a problem (`last_failing_poll`), and the first poll since which all
+//! is well (`held_since`). The real moment of recovery lies between the two.
 //!
 //! A *lasting* fault, such as a freeze, stays in effect until a step heals it. A *caveat* is a
 //! limitation that the report shows beside a pass. In the docs of a step, a sentence with "Fix …:"
@@ -68,6 +68,9 @@ fn check_recovery_time(
         return Ok(at_most);
     }
 
+    // The recovery was seen after the limit. It was late if a poll after the limit still saw the
+    // problem, or if polls followed each other closely. But with a limit of 5 s, a failing poll at
+    // 1 s and no other poll until 30 s, it may have been in time, and the check is skipped.
     let was_watched_closely = at_most <= at_least + POLL_GAP;
     if at_least > limit || was_watched_closely {
         return Err(Failure::late(format!(
@@ -82,8 +85,9 @@ fn check_recovery_time(
     ))
 }
 
-/// Checks the recovery from each earlier fault of the same step against the limit. Adds a caveat if
-/// one may have exceeded it unseen.
+/// Checks the recovery from each earlier fault of the same step against the limit. A step has
+/// earlier faults if, for example, it deletes each pod in turn. `select_recovery` chooses what
+/// counts as recovered, such as being ready.
 fn check_earlier_recoveries(
     world: &mut World,
     select_recovery: fn(&RecoveryTimes) -> Recovery,
@@ -92,16 +96,19 @@ fn check_earlier_recoveries(
 ) -> StepResult {
     let Some(record) = world.fault_timeline.awaiting_recovery() else { return Ok(()) };
     let last_fault_at = record.recovery_start().unwrap_or_else(Instant::now);
+
     for EarlierFault { began, health } in record.earlier_faults.clone() {
         let recovery = select_recovery(&health);
         let deadline = began + limit;
+        let was_seen_recovered = recovery.held_since.is_some();
         let was_seen_late =
-            recovery.last_failing_poll.is_some_and(|missed_at| missed_at > deadline);
-        if recovery.held_since.is_some() || was_seen_late {
-            // A recovery that no poll saw took at least until the last poll that missed it.
+            recovery.last_failing_poll.is_some_and(|polled_at| polled_at > deadline);
+        if was_seen_recovered || was_seen_late {
+            // If no poll saw the recovery, it took at least until the last poll that saw a problem.
             let held_since = recovery.held_since.or(recovery.last_failing_poll);
             check_recovery_time(Recovery { held_since, ..recovery }, began, limit, problem)?;
         } else if last_fault_at > deadline {
+            // No poll shows how this recovery went, and the step went on for longer than the limit.
             let reason =
                 "the step injected several faults, and did not wait for this recovery from each";
             fault_caveats::add_caveat(world, "timing only the last fault", reason);
@@ -148,8 +155,11 @@ pub(super) async fn check_ready_within_limit_from(
     if world.engine.run.is_none() {
         return world.await_redis_ready(Some(limit)).await;
     }
+
     let ready_so_far = run_with_updated_records(world).await?.tracker.borrow().recovery_times.ready;
     let Some(began) = start_clock(world) else {
+        // No fault awaits this check. If a procedure or command came before it, that may have been
+        // meant as a restart, so the report says that none happened.
         if world.fault_timeline.has_operation_before(world.step_index) {
             let first_step = 0;
             fault_caveats::qualify_unless_redis_was_hit(world, first_step);
@@ -164,6 +174,7 @@ pub(super) async fn check_ready_within_limit_from(
     let run = world.run().await?;
     let ready = run.tracker.borrow().recovery_times.ready;
     let problem = "Redis was not ready";
+    // `unless_stalled` makes a failure inconclusive if this machine stalled during the run.
     let recovery_time = check_recovery_time(ready, began, limit, problem)
         .map_err(|failure| unless_stalled(&run, failure))?;
     check_earlier_recoveries(world, |health| health.ready, limit, problem)
@@ -186,9 +197,11 @@ async fn redis_is_ready(world: &mut World, limit: words::Duration) -> StepResult
     check_ready_within(world, limit.0).await
 }
 
-/// Waits until a lasting fault is old enough for the master to refuse writes, if it leaves the
-/// master too few replicas. A master with `min-replicas-to-write` notices that replicas are gone
-/// only after `min-replicas-max-lag`.
+/// Waits until the master would refuse writes, if a lasting fault may leave it too few replicas.
+///
+/// A master with `min-replicas-to-write` notices that replicas are gone only after
+/// `min-replicas-max-lag`. Without this wait, a check right after a replica is frozen would pass on
+/// a master that refuses writes a few seconds later.
 pub(in crate::scenario::steps) async fn await_delayed_refusal(
     world: &mut World,
     run: &SurvivalRun,
@@ -211,7 +224,8 @@ fn may_lack_replicas(run: &SurvivalRun) -> bool {
 
     let setting = run.observation.borrow().shards[0].config.get("min-replicas-to-write").cloned();
     let required_replicas: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
-    // A fault without victims cuts links between any of the pods.
+
+    // Packet loss between the pods is a fault without a single victim. It may affect any replica.
     let unaffected_replicas = if run.pods_under_lasting_faults().is_empty() {
         0
     } else {
@@ -236,6 +250,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
         return Err(Failure::broken("no earlier step injected a fault"));
     }
 
+    // If the earlier steps had no effect on Redis, the check goes on, but the scenario cannot pass.
     let recovery_start = start_clock(world);
     world.require_premise(Premise::Fault, recovery_start.is_some());
     let began = recovery_start.unwrap_or_else(Instant::now);
@@ -248,7 +263,8 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     let problem = "Redis has not recovered";
     let message = format!("{problem} after {:.1} s", limit.as_secs_f64());
     if let Err(failure) = world.ensure_settled(&run, &message, final_state).await {
-        // Under a mutant (a deliberate mistake in the manifests), there is no overtime.
+        // Wait a little longer, so that the failure can say whether Redis is only late. A scenario
+        // that runs with a deliberate mistake in its manifests (a mutant) gets no such overtime.
         let may_be_late = failure.is_violation() && world.stage.case.mutant.is_none();
         if may_be_late && recovers_in_overtime(&run).await {
             return Err(failure.due_to(Some(Circumstance::Late)));
@@ -295,7 +311,7 @@ async fn recovers_in_overtime(run: &SurvivalRun) -> bool {
 pub(in crate::scenario::steps) struct Downtime {
     /// The index of the step that caused the fault or healed it.
     pub(in crate::scenario::steps) step: usize,
-    /// How long polls saw no master that answers.
+    /// How long polls saw no master that answers. This is a lower bound of the master's downtime.
     pub(in crate::scenario::steps) master: Duration,
     /// An upper bound of the master's downtime. It includes the gaps between the polls, which can
     /// be seconds on a busy machine.
@@ -320,6 +336,8 @@ impl Downtime {
             .workloads
             .retain(|key, _| !world.fault_timeline.stopped_applications.contains_key(key));
         let Some(run) = &world.engine.run else { return downtime };
+
+        // Redis and its Sentinels are not applications. Their outage counts as that of the master.
         for server in &run.deployment.servers {
             downtime.workloads.remove(&server.role.id.workload);
         }
@@ -327,8 +345,9 @@ impl Downtime {
         let concerns_redis = record.redis_impact != RedisImpact::None || record.is_healing;
         let last_redis_fault =
             records.values().rfind(|record| record.redis_impact != RedisImpact::None);
-        let is_untimed = last_redis_fault.is_some_and(|record| !record.is_recovery_timed);
-        if concerns_redis && !run.has_lasting_fault() && is_untimed {
+        let is_unchecked = last_redis_fault.is_some_and(|record| !record.is_recovery_timed);
+        let is_over = !run.has_lasting_fault();
+        if concerns_redis && is_over && is_unchecked {
             let reachable = run.tracker.borrow().recovery_times.reachable;
             downtime.master = reachable.failed_at_least;
             downtime.master_at_most = reachable.failed_at_most;

@@ -41,9 +41,11 @@ impl ServiceWithoutPolicy {
     }
 }
 
-/// Records how often each running application has crashed. It is called before each step. Once a
-/// fault has begun, it only adds the pods that are new.
+/// Records how often each running application has crashed, so that later crashes can be attributed
+/// to a fault. It is called before each step.
 pub(super) async fn record_crash_counts(world: &mut World) {
+    // Until the first fault, all counts are taken afresh. After it they stay as they are, and only
+    // new pods are added.
     if world.fault_timeline.last_fault_or_healing().is_none() {
         world.fault_timeline.crashes_before.clear();
     }
@@ -80,8 +82,10 @@ pub(super) async fn qualify_pass(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Returns the caveat for one application. Returns `None` if the application never crashed, or if
-/// it never got past its crashes and no step names it.
+/// Returns the caveat for one application, or `None` if it never crashed.
+///
+/// It also returns `None` for an application that keeps crashing and that no step names. The
+/// restarts have not brought it up, so the pass does not depend on them.
 fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<Assumption> {
     let last_crash = application.crash_events.last()?;
     let service = &application.service;
@@ -94,13 +98,13 @@ fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<A
     }
 
     let crashes_before = &world.fault_timeline.crashes_before;
-    let is_after_fault = world.fault_timeline.last_fault_or_healing().is_some()
+    let has_crashed_after_fault = world.fault_timeline.last_fault_or_healing().is_some()
         && crashes_before
             .iter()
             .any(|(uid, earlier_count)| application.crash_count(uid) > *earlier_count);
     // After a fault, the crash of a service that a step has named voids the pass (`Decides`). With
     // any other crash the pass counts, and the report shows the caveat (`Helps`).
-    let effect = if is_after_fault && is_named_by_step {
+    let effect = if has_crashed_after_fault && is_named_by_step {
         VerdictEffect::Decides
     } else {
         VerdictEffect::Helps
@@ -108,8 +112,8 @@ fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<A
 
     let name = service.written_name();
     let exit_message = text(last_crash, "/message");
-    let timing = if is_after_fault { " after the fault" } else { "" };
-    let startup_note = if !is_after_fault && may_start_too_early(service) {
+    let timing = if has_crashed_after_fault { " after the fault" } else { "" };
+    let startup_note = if !has_crashed_after_fault && may_start_too_early(service) {
         ", though its wait for the `condition` of `depends_on` may avoid the crash"
     } else {
         ""
@@ -134,6 +138,8 @@ fn may_start_too_early(service: &Object) -> bool {
     })
 }
 
+/// Reads the pods and the crashes of each such service from the cluster. Returns none before the
+/// scenario has a cluster and manifests.
 async fn services_without_policy(stage: &ScenarioStage) -> StepResult<Vec<ServiceWithoutPolicy>> {
     let Some(target) = stage.existing_target() else { return Ok(Vec::new()) };
     let Ok(manifests) = stage.set() else { return Ok(Vec::new()) };

@@ -9,7 +9,7 @@
 //! that a step function declares about itself, such as "it only lets time pass".
 
 use super::{
-    pods::PodWatch,
+    pods::{OldPodCounts, PodWatch},
     record::{self, RedisImpact},
 };
 use crate::{
@@ -50,10 +50,12 @@ pub(in crate::scenario::steps) async fn run_step(
 ) -> StepResult {
     let step_index = world.step_index;
     let steps = &world.stage.case.scenario.steps;
-    let step_type = steps.with_roles().nth(step_index).map(|(_, step_type)| step_type);
+    // The role of a step can differ from its keyword: a `When` inside a definition that is used as
+    // a `Given` is a precondition.
+    let role = steps.with_roles().nth(step_index).map(|(_, role)| role);
     // A passive step only waits, or only saves a part of the last response under a name.
     let is_passive = Property::OnlyWaits.applies_to(step) || Property::KeepsAnswer.applies_to(step);
-    if step_type == Some(StepType::When) && !is_passive {
+    if role == Some(StepType::When) && !is_passive {
         record::current(world).started = Some(Instant::now());
     }
 
@@ -71,8 +73,9 @@ async fn watch_step(
     step: &gherkin::Step,
     call: impl AsyncFnOnce(&mut World) -> StepResult,
 ) -> StepResult {
-    // A scenario of `verify PATH` is tagged with its event, which the run itself watches.
     let has_applied_manifests = world.stage.applied().is_ok();
+    // A scenario of `verify PATH` has a tag that names its fault. The run itself watches that
+    // fault.
     let is_watched = has_applied_manifests
         && world.stage.case.tagged_event().is_none()
         && !world.start_failed_without_redis();
@@ -106,11 +109,14 @@ async fn watch_step(
     if let Some(run) = &world.engine.run {
         run.tracker.borrow_mut().end_step();
     }
+
+    // The first `Then` after a fault counts as the check of that fault.
     if step.ty == StepType::Then
         && let Some(record) = world.fault_timeline.last_redis_record()
     {
         record.checked_by.get_or_insert(step_index);
     }
+
     if let Some(mut pod_watch) = pod_watch {
         log_failed_poll(&evidence, pod_watch.poll(target.as_ref()).await);
         let injects_fault = Property::InjectsFault.applies_to(step);
@@ -124,11 +130,13 @@ async fn watch_step(
 async fn prepare_step(world: &mut World, step: &gherkin::Step) -> StepResult {
     record::update(world);
     if !runs_during_rollout(world, step) {
-        let has_waited = await_rollouts(world).await?;
-        let has_new_pods = has_waited && world.fault_timeline.stuck_rollout.is_none();
+        let had_rollout = await_rollouts(world).await?;
+        let has_new_pods = had_rollout && world.fault_timeline.stuck_rollout.is_none();
+
+        // If a rollout has just replaced the pods, let Redis recover before the next fault hits it.
         if Property::InjectsFault.applies_to(step) && has_new_pods && world.engine.run.is_some() {
-            let time_limit = None;
-            world.run().await?.await_goal(WaitGoal::Recovered, time_limit).await?;
+            let default_limit = None;
+            world.run().await?.await_goal(WaitGoal::Recovered, default_limit).await?;
         }
     }
 
@@ -189,6 +197,9 @@ fn record_pods(world: &mut World, step_index: usize, pods: PodWatch, injects_fau
     let has_no_run = world.engine.run.is_none();
 
     let record = world.fault_timeline.records.entry(step_index).or_default();
+
+    // Some faults of Redis bypass the run: a step may scale Redis to zero by itself, or a procedure
+    // may delete its pod in a scenario that has no run. Only the pods then show that Redis was hit.
     let is_unknown_to_run = record.began.is_some() && (injects_fault || has_no_run);
     if has_redis_lost_pods && is_unknown_to_run {
         record.redis_impact = RedisImpact::Hit;
@@ -200,7 +211,7 @@ fn record_pods(world: &mut World, step_index: usize, pods: PodWatch, injects_fau
     record.pods = pods;
 }
 
-/// Polls the pods until the future is dropped.
+/// Polls the pods until the future is dropped. Without `pods`, it only waits until then.
 async fn poll_pods(
     pods: Option<&mut PodWatch>,
     target: &dyn Target,
@@ -233,11 +244,15 @@ pub(in crate::scenario::steps) async fn prepare_operation(world: &mut World) -> 
 
     Box::pin(workers::watch_listeners(world)).await?;
     let run = world.run().await?;
+    // If a check allows the loss of recent writes, wait until some are older. Otherwise it could
+    // not fail.
     if world.stage.case.scenario.steps.any_has(Property::LimitsLoss) {
         world.age_writes(&run).await?;
     }
     Box::pin(world.start_clients_before_restore(&run)).await?;
-    Ok(run.prepare_fault(None).await?)
+    // An operation resembles no standard kind of fault.
+    let similar_event = None;
+    Ok(run.prepare_fault(similar_event).await?)
 }
 
 /// Marks the current step as an operation in its fault record.
@@ -258,11 +273,15 @@ pub(in crate::scenario::steps) fn begin_watched_action(world: &mut World, descri
     record::current(world).acted = Some(Instant::now());
     let Some(run) = world.engine.run.clone() else { return };
 
+    // The tracker stays with an earlier action while its effect is under way. But once that fault
+    // has been checked, an operation is a new fault, and must be watched instead.
     let is_operation = record::current(world).is_operation;
     if is_operation && is_last_fault_checked(world) {
         run.tracker.borrow_mut().forget_action();
     }
 
+    // `SHUTDOWN` is an operation, and may be meant to restart Redis. A plain command such as `SET`
+    // is not.
     let step = world.stage.case.scenario.steps.get(world.step_index);
     let is_command = step.is_some_and(|step| Property::SendsRedisCommand.applies_to(step));
     let may_intend_restart = is_operation || !is_command;
@@ -285,9 +304,9 @@ impl RedisPoller {
         Self { run: world.engine.run.clone(), evidence: world.evidence().clone() }
     }
 
-    /// Like [`Self::new`], but the poller does nothing if Redis has already recovered from a fault
-    /// and the current step is not an operation. Otherwise the poller's connections would change
-    /// the numbers that other requests count.
+    /// Returns a poller that is idle once Redis has recovered from a fault, unless the current step
+    /// is an operation. Needless polls open connections, which would change the numbers that other
+    /// requests count.
     pub(in crate::scenario::steps) fn until_recovery(world: &World) -> Self {
         let mut poller = Self::new(world);
         let is_operation = world
@@ -323,8 +342,8 @@ impl RedisPoller {
     }
 }
 
-/// Returns the run after bringing the fault records up to date. A check of survival or recovery
-/// starts with this.
+/// Waits for a late effect of the last command or procedure, brings the fault records up to date,
+/// and returns the run. A check of survival or recovery starts with this.
 pub(in crate::scenario::steps) async fn run_with_updated_records(
     world: &mut World,
 ) -> StepResult<Rc<SurvivalRun>> {
@@ -334,7 +353,8 @@ pub(in crate::scenario::steps) async fn run_with_updated_records(
     Ok(run)
 }
 
-/// Waits until the pods have gone that earlier steps replace. Returns whether any were left.
+/// Waits until the rollouts that earlier steps have begun are finished or stuck. Returns whether
+/// any was under way.
 pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> StepResult<bool> {
     let unfinished_steps: Vec<usize> = world
         .fault_timeline
@@ -344,7 +364,7 @@ pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Ste
         .map(|(step_index, _)| *step_index)
         .collect();
 
-    let mut has_waited = false;
+    let mut had_rollout = false;
     for step_index in unfinished_steps {
         let record = world.fault_timeline.records.entry(step_index).or_default();
         record.is_rolled_out = true;
@@ -352,14 +372,16 @@ pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Ste
             continue;
         }
 
+        // The wait needs the whole `World`, so the pods are taken out of their record meanwhile.
+        // They are put back even if the wait fails.
         let mut pods = std::mem::take(&mut record.pods);
         let wait_result = Box::pin(await_rollout(world, &mut pods)).await;
         world.fault_timeline.records.entry(step_index).or_default().pods = pods;
-        has_waited |= wait_result?;
+        had_rollout |= wait_result?;
     }
 
     record::update(world);
-    Ok(has_waited)
+    Ok(had_rollout)
 }
 
 /// Waits until the rollout of these pods finishes or is stuck, and records why it is stuck. Returns
@@ -374,46 +396,59 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> StepResult<boo
         world.run().await?;
     }
 
-    let mut last_progress = LastRolloutProgress { progress: (0, 0), seen_at: Instant::now() };
+    let mut last_progress =
+        LastRolloutProgress { old_pod_counts: OldPodCounts::default(), seen_at: Instant::now() };
     let waiting = poll(POLL_INTERVAL, async || {
         poll_rollout(world, target.as_ref(), pods, &mut last_progress).await
     });
-    world.fault_timeline.stuck_rollout = RedisPoller::new(world).during(waiting).await?;
+    let outcome = RedisPoller::new(world).during(waiting).await?;
+
+    world.fault_timeline.stuck_rollout = match outcome {
+        RolloutOutcome::Finished => None,
+        RolloutOutcome::Stuck(reason) => Some(reason),
+    };
     Ok(true)
 }
 
 /// The last change in the progress of a rollout.
 struct LastRolloutProgress {
-    /// How many old pods are left, and how many of them are terminating.
-    progress: (usize, usize),
+    old_pod_counts: OldPodCounts,
     seen_at: Instant,
 }
 
-/// Polls the rollout once. It is ready with `None` if the rollout has finished, and with the reason
-/// if the rollout is stuck.
+enum RolloutOutcome {
+    Finished,
+    /// The text says why the rollout does not finish.
+    Stuck(String),
+}
+
+/// Polls the rollout once. It is stuck if a new pod cannot start, or if it has made no progress for
+/// as long as the replacement of one pod may take.
 async fn poll_rollout(
     world: &World,
     target: &dyn Target,
     pods: &mut PodWatch,
     last_progress: &mut LastRolloutProgress,
-) -> StepResult<Poll<Option<String>>> {
+) -> StepResult<Poll<RolloutOutcome>> {
     let Some(rollout) = pods.poll_unfinished_rollout(target).await? else {
-        return Ok(Poll::Ready(None));
+        return Ok(Poll::Ready(RolloutOutcome::Finished));
     };
-    if rollout.progress != last_progress.progress {
+    if rollout.old_pod_counts != last_progress.old_pod_counts {
         *last_progress =
-            LastRolloutProgress { progress: rollout.progress, seen_at: Instant::now() };
+            LastRolloutProgress { old_pod_counts: rollout.old_pod_counts, seen_at: Instant::now() };
     }
 
     let subject = format!("the rollout of {}", rollout.workload);
     let timeout = pod_replacement_timeout(world, &rollout.workload)?;
     let time_left = timeout.saturating_sub(last_progress.seen_at.elapsed());
     if let Some(obstacle) = rollout.obstacle {
-        return Ok(Poll::Ready(Some(format!("{subject} does not finish: {obstacle}"))));
+        let reason = format!("{subject} does not finish: {obstacle}");
+        return Ok(Poll::Ready(RolloutOutcome::Stuck(reason)));
     }
     if time_left.is_zero() {
         let seconds = last_progress.seen_at.elapsed().as_secs();
-        return Ok(Poll::Ready(Some(format!("{subject} has replaced no pod for {seconds} s"))));
+        let reason = format!("{subject} has replaced no pod for {seconds} s");
+        return Ok(Poll::Ready(RolloutOutcome::Stuck(reason)));
     }
     Ok(Poll::Pending(subject, time_left))
 }
@@ -434,6 +469,7 @@ fn pod_replacement_timeout(world: &World, key: &ObjectKey) -> StepResult<Duratio
 pub(super) async fn unfinished_rollout(world: &mut World) -> StepResult<Option<String>> {
     let Some(target) = world.stage.existing_target().map(Arc::clone) else { return Ok(None) };
     for record in world.fault_timeline.records.values_mut().filter(|record| record.is_operation) {
+        // A rollout that a step has already waited for is over, unless that wait found it stuck.
         let may_be_unfinished =
             !record.is_rolled_out || world.fault_timeline.stuck_rollout.is_some();
         if let Some(rollout) = record.pods.poll_unfinished_rollout(target.as_ref()).await?

@@ -1,10 +1,12 @@
 //! Steps about PersistentVolumeClaims: binding, storage classes and resizing. The steps that apply
-//! a variant of the manifests are here too.
+//! a variant of the manifests are here too. A variant is a changed version of the manifests, such
+//! as a Kustomize overlay.
 //!
-//! A variant is a changed version of the manifests, such as a Kustomize overlay. The variant `.` is
-//! the unchanged manifests. The "written" manifests are what the user wrote, without the objects
-//! that the run generates. `world.stage.watch` calls a `poll_…` function until that returns
-//! `Look::Ready`, or until the timeout.
+//! A step sees up to three versions of an object: as the user wrote it (`written_manifests`), as
+//! the run has adapted it to the test cluster (`set`), and live in that cluster (the `target`).
+//!
+//! `world.stage.watch` calls a `poll_…` function until that returns `Look::Ready`, or until the
+//! timeout.
 
 use crate::{
     base::wait::Look,
@@ -19,6 +21,9 @@ use crate::{
 use cucumber::{given, then, when};
 use serde_json::{Value, json};
 use std::time::Duration;
+
+/// The name of the variant that changes nothing in the manifests.
+const BASE_VARIANT: &str = ".";
 
 /// How long to wait for a claim whose pod the scheduler has put aside. The scheduler retries an
 /// unschedulable pod after five minutes at the latest. One more minute is for provisioning the
@@ -43,8 +48,8 @@ fn written_claim(world: &World, namespace: &str, name: &str) -> StepResult<Objec
     world.stage.written_manifests()?.get(&key).cloned().ok_or_else(|| missing_claim(world, &key))
 }
 
-/// The failure for a claim that is not in the manifests. It points to the volume that Redis has
-/// instead.
+/// Returns the failure for a claim that is not in the manifests. It points to the volume that Redis
+/// has instead. If the manifests do not even have a Redis, that is the failure.
 fn missing_claim(world: &World, key: &ObjectKey) -> Failure {
     match world.stage.redis() {
         Ok(_) => Failure::violated(format!("there is no {key} in the manifests"))
@@ -72,6 +77,8 @@ async fn the_claim_is_bound(
     let Err(failure) = world.stage.watch(timeout, format!("{key} to be bound"), poll).await else {
         return Ok(());
     };
+    // The scheduler may have put the pod aside although nothing is wrong with the claim any more.
+    // Only in that case does the step wait a second time, until the scheduler retries the pod.
     if !scheduler_missed_class(target.as_ref(), &key).await? {
         return Err(failure);
     }
@@ -99,11 +106,12 @@ async fn live_phase(target: &dyn Target, key: &ObjectKey) -> StepResult<Value> {
     Ok(claim["status"]["phase"].take())
 }
 
-/// Whether a pod is still unschedulable from the time when its claim had no storage class, although
-/// the claim has one now.
+/// Whether the scheduler has missed that the claim now has a storage class.
 ///
-/// The scheduler learns of this change through two separate updates, and the one that would trigger
-/// a retry may come first.
+/// For example, a claim has no class at first, so the scheduler rejects its pod with "unbound
+/// immediate PersistentVolumeClaims". Then the claim gets a class. The scheduler learns of this
+/// through two separate updates. If the one that triggers a retry comes first, the pod stays
+/// unschedulable.
 async fn scheduler_missed_class(target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
     let claim = target.get(key).await?.unwrap_or_default();
     let pods = target.list("Pod", Some(&key.namespace)).await?;
@@ -171,6 +179,9 @@ async fn poll_pending_event(
     Ok(if event.contains(text) { Look::Ready(event) } else { Look::NotYet(event) })
 }
 
+/// Fails unless `phase`, the live phase of the claim, is `Pending`. The failure points to the
+/// claim's storage class in the manifests, or to the data volume of Redis if the manifests lack the
+/// claim.
 fn require_pending(world: &World, key: &ObjectKey, phase: &Value) -> StepResult {
     if *phase == "Pending" {
         return Ok(());
@@ -194,8 +205,10 @@ declare!(applied_without_the_claim: Names(1, "claim"));
 /// Applies everything but this PersistentVolumeClaim, to see what Redis does while it is missing.
 #[when(expr = "the manifests are applied without the claim {string}")]
 async fn applied_without_the_claim(world: &mut World, name: String) -> StepResult {
-    let set = world.stage.load_set(".").await?;
-    if !world.stage.written_manifests()?.objects.iter().any(|object| is_claim(object, &name)) {
+    let set = world.stage.load_set(BASE_VARIANT).await?;
+    // `set` may hold a claim that the run has generated, which does not count here.
+    let written_set = world.stage.written_manifests()?;
+    if !written_set.objects.iter().any(|object| is_claim(object, &name)) {
         let failure = Failure::violated(format!(
             "there is no claim {name} in the manifests that could come later"
         ));
@@ -233,7 +246,8 @@ async fn the_variant_changes_only_the_class(
     claim_name: String,
     class: String,
 ) -> StepResult {
-    let base_manifests = world.stage.rendered(".").await?;
+    // `rendered` only returns manifests. `read_set` also makes them those of the scenario.
+    let base_manifests = world.stage.rendered(BASE_VARIANT).await?;
     let variant_manifests = world.stage.read_set(&variant).await?;
     let differences = base_manifests.differences(variant_manifests.as_ref());
 
@@ -253,10 +267,10 @@ async fn the_variant_changes_only_the_class(
         return Err(failure.titled(&title));
     };
 
-    let changes_class =
+    let is_class_of_claim =
         difference.key.name == claim_name && difference.pointer == "/spec/storageClassName";
     let new_value = difference.after.as_ref().and_then(Value::as_str).unwrap_or_default();
-    if changes_class && new_value == class {
+    if is_class_of_claim && new_value == class {
         return Ok(());
     }
 
@@ -265,9 +279,11 @@ async fn the_variant_changes_only_the_class(
     let failure = Failure::violated(format!("it changes {difference}"))
         .standing_at(place)
         .titled("the variant changes another field than the storage class of the claim");
-    if !changes_class {
+    if !is_class_of_claim {
         return Err(failure);
     }
+
+    // The variant changes the right field, but to another class.
     let title =
         format!("the variant {variant} sets the storage class {new_value:?}, expected {class:?}");
     // `titled` ignores a title that is too long, so the general one is set first as a fallback.
@@ -307,8 +323,9 @@ async fn the_claim_is_patched(
     Ok(())
 }
 
-/// Fails as unsupported if the storage class of the claim allows expansion, but was applied with
-/// another provisioner than the manifests name.
+/// Fails as unsupported if the storage class of the claim allows expansion, but the run has
+/// replaced its provisioner with one that the test cluster has. A resize would then test the
+/// replacement, and say nothing about the provisioner in the manifests.
 fn require_original_provisioner(world: &World, claim: &Value) -> StepResult {
     let class = ObjectKey {
         kind: "StorageClass".into(),
@@ -317,11 +334,11 @@ fn require_original_provisioner(world: &World, claim: &Value) -> StepResult {
     };
     let written_set = world.stage.written_manifests()?;
     let applied_set = world.stage.set()?;
-    let Some(written) = written_set.get(&class) else { return Ok(()) };
-    let Some(applied) = applied_set.get(&class) else { return Ok(()) };
+    let Some(written_class) = written_set.get(&class) else { return Ok(()) };
+    let Some(applied_class) = applied_set.get(&class) else { return Ok(()) };
 
-    let allows_expansion = written.json["allowVolumeExpansion"] == true;
-    if allows_expansion && written.json["provisioner"] != applied.json["provisioner"] {
+    let allows_expansion = written_class.json["allowVolumeExpansion"] == true;
+    if allows_expansion && written_class.json["provisioner"] != applied_class.json["provisioner"] {
         return Err(Failure::unsupported(
             Capability::VolumeExpansion,
             format!("this cluster lacks the provisioner of {class}"),
@@ -394,7 +411,8 @@ declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods, Names(1, "variant
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> StepResult {
     the_variant_is_applied(world, variant.clone()).await?;
     world.await_redis_ready(None).await.map_err(|failure| failure.in_variant(&variant))?;
-    // If the run derived the variant itself, check that the change took effect.
+    // If the user has no variant of this name, such as `password`, the run has made one by editing
+    // the manifests. Check that this edit took effect in Redis.
     world.confirm_variant().await
 }
 
@@ -412,8 +430,9 @@ declare!(applied_with_the_document_s_change_alone: MayAddObjects);
 /// need, and applies that.
 #[when("the manifests are applied with the document's change alone")]
 async fn applied_with_the_document_s_change_alone(world: &mut World) -> StepResult {
-    // The requirements document of the built-in system only adds `--appendonly yes` and a claim.
-    world.stage.apply_changed(".", |_, set| persist_literally(set)).await
+    // The "document" holds the requirements of an example deployment that ships with this tool.
+    // `persist_literally` makes just the change that it describes: `--appendonly yes` and a claim.
+    world.stage.apply_changed(BASE_VARIANT, |_stage, set| persist_literally(set)).await
 }
 
 /// Whether a quantity of a live object is at least `minimum`. False if either is no quantity.

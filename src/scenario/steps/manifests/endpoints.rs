@@ -51,7 +51,8 @@ pub(super) fn selected_port(
 
     let mut subsets = subsets_of(set, service);
     if subsets.is_empty() {
-        // Something outside the manifests writes the endpoints.
+        // Something outside the manifests, such as an operator, writes the endpoints. Use the ports
+        // of the Service itself, without any endpoint, which gives an uncertain result below.
         subsets.push(EndpointSubset {
             ports: list(&service.json, "/spec/ports"),
             endpoints: Vec::new(),
@@ -65,6 +66,8 @@ pub(super) fn selected_port(
         if endpoints.iter().any(|endpoint| leads_to(endpoint, service.namespace(), set, workload)) {
             return Some(SelectedPort { port, doubt: None });
         }
+        // An unknown endpoint, or one such as `10.0.0.5`, may be a pod of the workload. Keep
+        // searching, because a later subset may be certain.
         if endpoints.is_empty() || endpoints.iter().any(|endpoint| is_bare_ip(endpoint)) {
             let doubt = format!(
                 "{} has no selector, and the manifests do not show which pods are behind it",
@@ -111,16 +114,19 @@ fn is_bare_ip(endpoint: &Value) -> bool {
         && addresses(endpoint).any(|address| address.parse::<std::net::IpAddr>().is_ok())
 }
 
-/// Whether the endpoint names a pod of the workload, or one of its Services. `namespace` is that of
-/// the endpoint.
-fn leads_to(endpoint: &Value, namespace: &str, set: &ManifestSet, workload: &Workload<'_>) -> bool {
-    names_pod_of(endpoint, namespace, workload.object)
+/// Whether the endpoint names a pod of the workload, or one of the workload's Services.
+fn leads_to(
+    endpoint: &Value,
+    endpoint_namespace: &str,
+    set: &ManifestSet,
+    workload: &Workload<'_>,
+) -> bool {
+    names_pod_of(endpoint, endpoint_namespace, workload.object)
         || services(set, workload).any(|service| names_service(endpoint, service))
 }
 
 /// Whether the `targetRef` of the endpoint is a pod of the workload, judged by the pod's name.
-/// `namespace` is that of the endpoint.
-fn names_pod_of(endpoint: &Value, namespace: &str, workload: &Object) -> bool {
+fn names_pod_of(endpoint: &Value, endpoint_namespace: &str, workload: &Object) -> bool {
     let pod = text(endpoint, "/targetRef/name");
     let has_pod_name = match workload.kind() {
         "Pod" => pod == workload.name(),
@@ -129,13 +135,14 @@ fn names_pod_of(endpoint: &Value, namespace: &str, workload: &Object) -> bool {
         // The pods of other workloads are called `NAME-SUFFIX`.
         _ => pod.rsplit_once('-').is_some_and(|(name, _)| name == workload.name()),
     };
-    let pod_namespace = endpoint["targetRef"]["namespace"].as_str().unwrap_or(namespace);
+    let pod_namespace = endpoint["targetRef"]["namespace"].as_str().unwrap_or(endpoint_namespace);
     has_pod_name && pod_namespace == workload.namespace()
 }
 
 /// Whether the endpoint has the cluster IP or the DNS name of the Service.
 fn names_service(endpoint: &Value, service: &Object) -> bool {
     let cluster_ip = text(&service.json, "/spec/clusterIP");
+    // The leading dots make `redis.shop.svc` match whole labels only, and not `my-redis.shop.svc`.
     let full_name = format!(".{}.{}.svc", service.name(), service.namespace());
     addresses(endpoint)
         .any(|address| address == cluster_ip || format!(".{address}").contains(&full_name))

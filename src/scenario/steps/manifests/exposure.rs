@@ -1,8 +1,13 @@
 //! The step that checks, from the manifests alone, that Redis cannot be reached from outside the
 //! cluster.
 //!
-//! This file decides which workloads count: Redis and its Sentinels. The module `openings` finds
-//! their open ports. `Roles` lists which containers of the manifests are a Redis or a Sentinel.
+//! This file decides which workloads count: the Redis under test and its Sentinels. Manifests may
+//! hold several independent Redis deployments, so it follows the host names in `replicaof` and
+//! `sentinel monitor` to see which servers belong together. The module `openings` then finds their
+//! open ports.
+//!
+//! `Roles` lists which containers of the manifests are a Redis or a Sentinel. A `Server` is either
+//! of the two.
 
 use super::openings::Openings;
 use crate::{
@@ -24,20 +29,24 @@ async fn no_object_exposes_redis(world: &mut World) -> StepResult {
     let roles = world.stage.roles()?;
     let redis = world.stage.redis()?;
 
-    let mut workloads = vec![redis.workload.clone()];
-    workloads.extend(world.other_redis()?);
-    let mut possible_sentinels = Vec::new();
+    // These workloads certainly belong to the Redis under test.
+    let mut own_workloads = vec![redis.workload.clone()];
+    own_workloads.extend(world.other_redis()?);
+    // These run a Sentinel that may belong either to it or to another Redis.
+    let mut doubtful_workloads = Vec::new();
     let scenario_chooses_redis = world.stage.case.redis.is_some();
-    let names_one_of_several = scenario_chooses_redis && roles.redis.len() > 1;
-    for (sentinel, belongs_to_redis) in sentinels_of(&redis.role, &roles, names_one_of_several) {
+    let tests_one_of_several = scenario_chooses_redis && roles.redis.len() > 1;
+    for (sentinel, belongs_to_redis) in sentinels_of(&redis.role, &roles, tests_one_of_several) {
         match belongs_to_redis {
-            Some(true) => push_new(&mut workloads, sentinel.id.workload.clone()),
+            Some(true) => push_new(&mut own_workloads, sentinel.id.workload.clone()),
             Some(false) => {}
-            None => push_new(&mut possible_sentinels, sentinel.id.workload.clone()),
+            None => push_new(&mut doubtful_workloads, sentinel.id.workload.clone()),
         }
     }
 
-    let openings = Openings::find(&set, &roles, &workloads);
+    let openings = Openings::find(&set, &roles, &own_workloads);
+    // An open container that is not known to lead to Redis does not fail the step. The report
+    // mentions it as a caveat.
     for sidecar in openings.unexplained_containers {
         let reason = format!(
             "{sidecar} is open to the outside, and the manifests do not show what it does with \
@@ -48,7 +57,7 @@ async fn no_object_exposes_redis(world: &mut World) -> StepResult {
 
     // An exposed Sentinel that may belong to another Redis skips the check, and is no violation.
     let mut failures = openings.failures;
-    for failure in Openings::find(&set, &roles, &possible_sentinels).failures {
+    for failure in Openings::find(&set, &roles, &doubtful_workloads).failures {
         let doubt = "the manifests do not show whether this Sentinel belongs to this Redis";
         failures.push(failure.unless(Some(doubt.to_owned())));
     }
@@ -56,13 +65,15 @@ async fn no_object_exposes_redis(world: &mut World) -> StepResult {
 }
 
 /// Returns the Sentinels that may belong to this Redis. Each comes with `Some(true)` if it does,
-/// `Some(false)` if it does not, and `None` if the manifests do not show it.
+/// `Some(false)` if it monitors another Redis, and `None` if the manifests do not show it.
 ///
-/// All of them belong to this Redis, unless the scenario names one Redis of several.
+/// `tests_one_of_several` is true if the scenario picks one Redis of several, as in
+/// `Given Redis "cache" runs`. If it is false, every Sentinel that is found counts as belonging to
+/// this Redis.
 fn sentinels_of<'r>(
     redis: &'r Redis,
     roles: &'r Roles,
-    names_one_of_several: bool,
+    tests_one_of_several: bool,
 ) -> Vec<(&'r Server, Option<bool>)> {
     let redis_with_masters = with_masters(vec![redis], roles);
     let mut sentinels: Vec<(&Server, Option<bool>)> = Vec::new();
@@ -72,7 +83,7 @@ fn sentinels_of<'r>(
             if !is_sentinel || is_listed {
                 continue;
             }
-            let belongs_to_redis = if names_one_of_several {
+            let belongs_to_redis = if tests_one_of_several {
                 monitors_group(server, &redis_with_masters, roles)
             } else {
                 Some(true)
@@ -83,7 +94,9 @@ fn sentinels_of<'r>(
     sentinels
 }
 
-/// Returns this Redis, and each one that shares its data through replication, in any namespace.
+/// Returns this Redis, and each one that shares its data through replication, in any namespace. Two
+/// servers share their data if their chains of masters meet, as those of two replicas of one master
+/// do.
 fn replication_group<'r>(redis: &'r Redis, roles: &'r Roles) -> impl Iterator<Item = &'r Redis> {
     let redis_with_masters = with_masters(vec![redis], roles);
     roles.redis.iter().filter(move |other| {
@@ -99,9 +112,10 @@ fn contains(group: &[&Redis], redis: &Redis) -> bool {
     group.iter().any(|member| member.server.id == redis.server.id)
 }
 
-/// Whether the Sentinel monitors a Redis that shares its data with the group. `None` if the
-/// manifests do not show it.
+/// Whether the Sentinel monitors a Redis that shares its data with `group`, which is the Redis
+/// under test with its masters. Returns `None` if the manifests do not show it.
 fn monitors_group(sentinel: &Server, group: &[&Redis], roles: &Roles) -> Option<bool> {
+    // A Sentinel counts as monitoring the Redis in its own pod, and each one that it names.
     let is_monitored = |redis: &&Redis| {
         redis.server.id.workload == sentinel.id.workload || has_as_master(sentinel, redis, roles)
     };
@@ -110,12 +124,14 @@ fn monitors_group(sentinel: &Server, group: &[&Redis], roles: &Roles) -> Option<
         return Some(true);
     }
 
-    // A master that the manifests do not show could link `group` and `monitored`.
+    // No link is visible, but there may be a hidden one. For example, a Redis with
+    // `replicaof 192.0.2.1` may be a replica of any other Redis.
     for redis in group.iter().chain(&monitored) {
         if may_be_replica(redis) && !has_known_masters(&redis.server, roles) {
             return None;
         }
     }
+    // The same goes for a Sentinel that monitors such an address.
     if has_known_masters(sentinel, roles) { Some(false) } else { None }
 }
 
@@ -125,8 +141,9 @@ fn may_be_replica(redis: &Redis) -> bool {
     redis.replicates || redis.hidden_start.is_some() || redis.server.config.has_unknown_lines()
 }
 
-/// Adds the masters of each Redis in the group, and their masters in turn.
+/// Returns the group, extended by the masters of each Redis in it, and by their masters in turn.
 fn with_masters<'r>(mut group: Vec<&'r Redis>, roles: &'r Roles) -> Vec<&'r Redis> {
+    // The group grows during the loop, so each added master is visited too.
     let mut next_index = 0;
     while let Some(&replica) = group.get(next_index) {
         for candidate in &roles.redis {
@@ -168,7 +185,8 @@ fn has_service(server: &Server, name: &str) -> bool {
     server.services.iter().any(|service| service.key.name == name)
 }
 
-/// Whether the host leads to the server, and names one of its Services with the namespace.
+/// Whether the host leads to the server and contains `SERVICE.NAMESPACE` for one of its Services,
+/// as `redis.shop.svc` does. The short name `redis` does not.
 fn is_full_name_of(host: &str, server: &Server) -> bool {
     if !server.is_reached_by(host) {
         return false;
@@ -189,12 +207,16 @@ fn has_as_master(server: &Server, master: &Redis, roles: &Roles) -> bool {
 /// Whether a host name in the configuration of `client`, a replica or Sentinel, leads to this
 /// Redis.
 ///
-/// To lead to another namespace, the host name must contain that namespace. A namespace that the
-/// manifests do not know counts as that of `client`.
+/// Suppose that `client` is in the namespace `shop`, and that both `shop` and `far` have a Service
+/// `redis`. Then `redis.far` leads to the one in `far`, and `redis` to the one in `shop`. So does
+/// `redis.unknown.svc`: a namespace that the manifests do not know counts as that of `client`.
 fn resolves_to(host: &str, client: &Server, redis: &Redis, roles: &Roles) -> bool {
+    // This first test also accepts a Service of the same name in another namespace.
     if !redis.server.is_reached_by(host) {
         return false;
     }
+
+    // A host that is the full name of one Redis, such as `redis.far`, leads to no other.
     if roles.redis.iter().any(|other| is_full_name_of(host, &other.server)) {
         return is_full_name_of(host, &redis.server);
     }

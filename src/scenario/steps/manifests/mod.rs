@@ -1,9 +1,11 @@
 //! Steps about what the manifests say of Redis: its fields, and what its data lies on.
 //!
-//! A failure has a message and a short title. `Failure::titled` ignores a title that is not valid,
-//! such as one that is too long, so a step may set a general title first and a detailed one after
-//! it. `declare!` states the properties of a step; `Implies` names a simpler check whose failure
-//! also makes the step fail.
+//! A failure has a message and a short title. `Failure::titled` ignores a title that is too long or
+//! contains a path. Where it is called twice, the first title is the fallback for the second.
+//! `fixed_by` adds advice, and `unsafely_fixed_by` adds advice whose rollout can lose data.
+//!
+//! `declare!` states the properties of a step. `Names(1, "claim")` says that its first parameter is
+//! the name of a claim. `Implies` names a simpler check whose failure also makes the step fail.
 
 pub(super) mod claims;
 mod cluster;
@@ -27,8 +29,9 @@ use crate::{
 use cucumber::then;
 use serde_json::Value;
 
-/// Returns the workload that runs Redis, and the Redis in it. Records that the other Redis
-/// workloads of the deployment are not checked.
+/// Returns the workload that runs the Redis under test, and the Redis in it. A step here checks
+/// only that workload. So if the deployment has others, such as a StatefulSet of replicas, this
+/// function records for the report that they were not checked.
 fn checked_redis(world: &mut World) -> StepResult<(Object, RedisUnderTest)> {
     world.record_other_workloads_unchecked()?;
     Ok((world.stage.redis_object()?, world.stage.redis()?))
@@ -126,8 +129,9 @@ fn require_data_on_claim(
         return Ok(());
     }
 
-    let place =
-        if data.mount.is_empty() { data.place.clone() } else { workload.place_of(&data.mount) };
+    // `data.mount` is the JSON pointer to the volume mount, or empty if there is no mount.
+    let has_no_mount = data.mount.is_empty();
+    let place = if has_no_mount { data.place.clone() } else { workload.place_of(&data.mount) };
     let volume = describe_volume(&data.volume);
     Err(Failure::violated_at(place, format!("the data directory {} is on {volume}", data.dir))
         .titled("the data directory is on no claim")
@@ -260,6 +264,7 @@ async fn its_image_is(world: &mut World, image: String) -> StepResult {
         return Err(failure);
     }
 
+    // For a Kubernetes object, the report can also propose the edit that sets the image.
     let correction =
         Correction::Field { object: workload.key(), pointer, value: Some(image.into()) };
     Err(failure.corrected_by(Some(correction)))
@@ -330,20 +335,23 @@ fn probe_exits_as(words: &[&str], command: &str) -> bool {
     let script = probe_script(words);
     let Some(rest) = text_after_command(&script, command) else { return false };
 
+    // The `&` of a redirection such as `2>&1` starts no background job.
     let has_background_job = rest.replace(">&", "").contains('&');
     if has_background_job || rest.contains("||") || rest.contains([';', '\n']) {
         return false;
     }
 
     let mut pipeline = rest.split('|').map(str::trim);
-    // Any further argument would make the command check something else.
-    let arguments = pipeline.next().unwrap_or_default();
-    has_only_redirections(arguments) && pipeline.all(is_grep_for_match)
+    // Only redirections may stand between the command and the first pipe. A further argument, as in
+    // `redis-cli ping -h elsewhere`, would make the command check something else.
+    let before_first_pipe = pipeline.next().unwrap_or_default();
+    has_only_redirections(before_first_pipe) && pipeline.all(is_grep_for_match)
 }
 
 /// Returns the script of `sh -c SCRIPT`, or else the whole command line.
 fn probe_script(words: &[&str]) -> String {
     if let [shell, options, script] = words {
+        // `-c` may be combined with other options, as in `-ec`.
         let is_script_option = options.starts_with('-') && options.ends_with('c');
         if shell.ends_with("sh") && is_script_option {
             return (*script).to_owned();
@@ -361,6 +369,7 @@ fn text_after_command<'s>(script: &'s str, command: &str) -> Option<&'s str> {
     let name_start = program.rfind('/').map_or(0, |slash| slash + 1);
 
     let rest = script[name_start..].strip_prefix(command)?;
+    // `redis-cli pingpong` does not begin with the command `redis-cli ping`.
     let ends_at_word = rest.is_empty() || rest.starts_with([' ', '|', '>']);
     ends_at_word.then_some(rest)
 }
@@ -439,26 +448,28 @@ fn note_privileged_sidecars(world: &mut World, workload: &Object, redis: &RedisU
     }
 }
 
-/// Returns the objects that may have persistent storage although the step forbids it: the other
-/// workloads, and the claims and volumes that they use.
+/// Returns the objects that the step `no_object_persists` does not check for persistent storage.
 fn objects_allowed_storage(world: &World, set: &ManifestSet) -> StepResult<Vec<ObjectKey>> {
-    // The requirements document of the built-in system forbids storage for Redis only. In a user's
-    // own feature the step applies to every object, as its text says.
+    // In a user's own feature, the step applies to every object, as its text says.
     if !world.stage.case.is_built_in() {
         return Ok(Vec::new());
     }
 
+    // The features that ship with this tool follow a requirements document that forbids storage for
+    // Redis only. So they check just the workload of Redis, and any claim such as `redis-data`,
+    // which no workload mounts but whose name shows that it is meant for Redis.
     let redis = world.stage.redis()?.workload;
     let unused_claims = set.idle_claims();
-    let mut allowed = Vec::new();
+    let mut exempt = Vec::new();
     for key in set.objects.iter().map(Object::key) {
         let is_unused_redis_claim =
             key.name.contains("redis") && unused_claims.values().any(|claim| claim.key() == key);
-        if key != redis && !is_unused_redis_claim {
-            allowed.push(key);
+        let belongs_to_redis = key == redis || is_unused_redis_claim;
+        if !belongs_to_redis {
+            exempt.push(key);
         }
     }
-    Ok(allowed)
+    Ok(exempt)
 }
 
 /// Searches the manifests for persistent storage. The data of Redis must not outlive its pod.
@@ -466,8 +477,8 @@ fn objects_allowed_storage(world: &World, set: &ManifestSet) -> StepResult<Vec<O
 #[then("no object is a PersistentVolume or a claim, or asks for one")]
 async fn no_object_persists(world: &mut World) -> StepResult {
     let set = world.stage.written_manifests()?;
-    let allowed = objects_allowed_storage(world, &set)?;
-    let checked = set.objects.iter().filter(|object| !allowed.contains(&object.key()));
+    let exempt = objects_allowed_storage(world, &set)?;
+    let checked = set.objects.iter().filter(|object| !exempt.contains(&object.key()));
     Failure::all(checked.flat_map(storage_violations))?;
 
     // A hostPath or a network share outlives the pod without any claim.

@@ -1,9 +1,11 @@
 //! Finds the ports of a pod that are open to the outside of the cluster, and decides for each
 //! whether it leads to Redis. The step in `exposure.rs` reports the result.
 //!
-//! A server is a Redis or a Sentinel. A listener is a container that accepts connections for a
-//! server: the server itself, a proxy, a web console or a tunnel. If the manifests leave a doubt,
-//! `Failure::unless` turns the violation into a skipped check.
+//! The work has two stages. The first finds each [`Opening`], such as a port of a LoadBalancer
+//! Service, and prepares a failure for it. The second finds the [`PortOwner`], the process behind
+//! that port, which decides whether the failure is reported.
+//!
+//! If the manifests leave a doubt, `Failure::unless` turns the violation into a skipped check.
 
 use super::endpoints::{self, SelectedPort};
 use crate::{
@@ -34,6 +36,8 @@ impl Openings {
     pub(super) fn find(set: &ManifestSet, roles: &Roles, workloads: &[ObjectKey]) -> Self {
         let servers: Vec<&Server> =
             roles.servers().filter(|server| workloads.contains(&server.id.workload)).collect();
+        // A listener is a container that accepts connections for a server: the server itself, or a
+        // gateway to it, which is a proxy, a web console or a tunnel.
         let all_listeners = RedisListener::with_gateways(&ObjectIndex::new(set), &servers);
 
         let mut openings = Self::default();
@@ -48,9 +52,9 @@ impl Openings {
                 continue;
             }
 
-            let servers =
+            let servers_in_pod =
                 servers.iter().copied().filter(|server| server.id.workload == key).collect();
-            let pod = ListeningPod { workload, roles, servers, listeners };
+            let pod = ListeningPod { workload, roles, servers: servers_in_pod, listeners };
             for opening in host_openings(&pod).into_iter().chain(service_openings(set, &pod)) {
                 openings.add(pod.owner_of(opening.port), opening.failure);
             }
@@ -58,9 +62,9 @@ impl Openings {
         openings
     }
 
-    /// Records each container of the workload that runs a tunnel. `routed_tunnels` are those that
-    /// name a route to the servers. The routes of any other tunnel may be configured outside the
-    /// manifests.
+    /// Records each container of the workload that runs a tunnel. `routed_tunnels` are those whose
+    /// configuration names a route to the servers. Any other tunnel counts as unexplained, because
+    /// its routes may be configured outside the manifests.
     fn add_tunnels(&mut self, workload: &Workload<'_>, routed_tunnels: &[&RedisListener]) {
         for container in workload.containers().filter(is_tunnel) {
             let name = container.name();
@@ -130,7 +134,9 @@ enum PortOwner {
 struct ListeningPod<'a> {
     workload: Workload<'a>,
     roles: &'a Roles,
+    /// Its Redis and Sentinel containers. Empty if it only runs a proxy or a web console.
     servers: Vec<&'a Server>,
+    /// Its containers that accept connections for a server: those servers, proxies and consoles.
     listeners: Vec<&'a RedisListener>,
 }
 
@@ -146,6 +152,7 @@ impl ListeningPod<'_> {
 
     /// Decides which process accepts the connections at a port. `None` stands for any port.
     fn owner_of(&self, port: Option<u16>) -> PortOwner {
+        // Of the listeners that may have the port, prefer one that certainly leads to Redis.
         let listener = self
             .listeners
             .iter()
@@ -182,19 +189,25 @@ impl ListeningPod<'_> {
 
         let are_servers_on_loopback =
             self.servers.iter().all(|server| loopback_bind(server).is_some());
-        // A server has more ports than the manifests may show, such as the bus of a Cluster.
-        if sidecar_with_port.is_none() && !are_servers_on_loopback {
-            return PortOwner::Redis;
+        if !are_servers_on_loopback {
+            return match sidecar_with_port {
+                Some(sidecar) => PortOwner::PossibleProxy(sidecar.name().to_owned()),
+                // A server may have ports that the manifests do not show, such as the bus port of a
+                // Redis Cluster.
+                None => PortOwner::Redis,
+            };
         }
 
+        // The servers have `bind 127.0.0.1`, so only a sidecar can accept a connection from
+        // outside. If no sidecar declares the port, the first one is taken to have it.
         let Some(sidecar) = sidecar_with_port.or(sidecars.first()) else {
             return PortOwner::Unrelated;
         };
         let name = sidecar.name().to_owned();
-        if are_servers_on_loopback && !looks_like_proxy(sidecar) {
-            PortOwner::Sidecar(name)
-        } else {
+        if looks_like_proxy(sidecar) {
             PortOwner::PossibleProxy(name)
+        } else {
+            PortOwner::Sidecar(name)
         }
     }
 
@@ -220,8 +233,11 @@ impl ListeningPod<'_> {
         self.listeners.iter().flat_map(|listener| listener.ports.clone()).collect()
     }
 
-    /// Whether the Service may select this pod once the pod gets more labels while it runs, such as
-    /// `role: master`. The Service must lead to a port of Redis, and select no workload yet.
+    /// Whether the Service may select this pod later, once the running pod gets another label such
+    /// as `role: master`.
+    ///
+    /// That is assumed if no label of the pod contradicts the selector, the Service leads to a port
+    /// of Redis, and it selects no workload as the manifests stand.
     fn may_be_labelled_for(&self, set: &ManifestSet, service: &Object) -> bool {
         let selector = json::map(&service.json, "/spec/selector");
         if selector.is_empty() || service.namespace() != self.workload.object.namespace() {
@@ -333,11 +349,13 @@ fn service_openings(set: &ManifestSet, pod: &ListeningPod<'_>) -> Vec<Opening> {
         else {
             continue;
         };
-        // Only the port suggests that the Service leads to this pod. That is too weak for a proxy
-        // or console, which has a common port such as 80.
+        // With a doubt, only the port number suggests that the Service leads to this pod. That is
+        // enough for a port such as 6379. But a proxy or console has a common port such as 80, so
+        // unrelated Services would be reported.
         if doubt.is_some() && pod.servers.is_empty() {
             continue;
         }
+        // The endpoints have already decided the port, so one opening is enough, for its failure.
         if let Some(first) = openings_through(set, service, pod).into_iter().next() {
             openings.push(Opening { port: Some(port), failure: first.failure.unless(doubt) });
         }
@@ -356,6 +374,7 @@ fn openings_through(set: &ManifestSet, service: &Object, pod: &ListeningPod<'_>)
 
         let entries = opened_ports(service, exposure.object);
         if entries.is_empty() {
+            // The Service lists no ports, so the opening may lead to any.
             openings.push(Opening { port: None, failure: exposure_failure(pod, &exposure) });
         }
         for entry in entries {
@@ -368,14 +387,18 @@ fn openings_through(set: &ManifestSet, service: &Object, pod: &ListeningPod<'_>)
     openings
 }
 
-/// Returns the Service itself if it is open to the outside, or else the routes to it. Adds the
-/// routes to each `ExternalName` Service that is an alias for it.
+/// Returns each object that makes the Service reachable from outside.
+///
+/// That is the Service itself if it is, for example, a LoadBalancer. Otherwise it is each route to
+/// it, such as an Ingress. A route to an `ExternalName` Service that is an alias for this one
+/// counts in both cases.
 fn exposures_of<'set>(set: &'set ManifestSet, service: &'set Object) -> Vec<Exposure<'set>> {
     let mut exposures = match Exposure::for_service(set, service) {
         Some(exposure) if exposure.object.kind() == "Service" => vec![exposure],
         _ => Exposure::routes_to(set, service).collect(),
     };
 
+    // The leading dots make `redis.shop.svc` match whole labels only, and not `my-redis.shop.svc`.
     let full_name = format!(".{}.{}.svc", service.name(), service.namespace());
     for alias in set.of_kind("Service") {
         let external_name = json::text(&alias.json, "/spec/externalName");
@@ -386,10 +409,11 @@ fn exposures_of<'set>(set: &'set ManifestSet, service: &'set Object) -> Vec<Expo
     exposures
 }
 
-/// Returns the entries in `ports` of the Service that the route, such as an Ingress, mentions by
-/// number or name. Returns all entries if it mentions none.
+/// Returns the entries in `ports` of the Service that `route` mentions by number or name, or all
+/// entries if it mentions none. `route` is the object that exposes the Service, such as an Ingress.
 fn opened_ports<'s>(service: &'s Object, route: &Object) -> Vec<&'s Value> {
     let entries = json::list(&service.json, "/spec/ports");
+    // Each kind of route names ports in its own way, so its whole JSON text is searched.
     let text = format!("{} {}", route.json["spec"], route.json["data"]);
     let is_named = |entry: &&Value| {
         has_words(&text, &entry["port"].to_string()) || has_words(&text, json::text(entry, "/name"))
@@ -407,15 +431,15 @@ fn target_port(service: &Object, entry: &Value, workload: &Workload<'_>) -> Opti
 
 /// Builds the failure for an exposure of the pod, with its fix.
 fn exposure_failure(pod: &ListeningPod<'_>, exposure: &Exposure<'_>) -> Failure {
-    let Exposure { object, pointer, description: how } = exposure;
+    let Exposure { object, pointer, description: how_exposed } = exposure;
     let key = object.key();
-    let message = format!("{key} {how}");
+    let message = format!("{key} {how_exposed}");
     // `titled` ignores a title that is too long, so the short one is set first as a fallback.
     let failure = Failure::violated_at(object.place_of(pointer), &message)
         .titled(&format!("{key} exposes Redis"))
         .titled(&message);
 
-    // A proxy may serve more than Redis.
+    // A proxy may also serve other applications, so the fix must not close all of its ports.
     if pod.servers.is_empty() {
         return failure.fixed_by(format!(
             "Offer the {}'s port for Redis only inside the cluster, through a Service of its own.",

@@ -69,9 +69,11 @@ async fn poll_address(target: &dyn Target, pod: &ObjectKey) -> StepResult<Look<S
     let Some(live_pod) = target.get(pod).await? else {
         return Ok(Look::NotYet("it is not there".into()));
     };
-    // A missing image would count as permanent for the main container, so none is named as such.
-    let main_container = "";
-    if let Some(obstacle) = permanent_obstacle(&live_pod, main_container, RESTARTS) {
+    // `permanent_obstacle` finds a problem that waiting will not fix, such as a crash loop. For the
+    // container that is named as the main one, that includes a missing image. The empty name
+    // matches no container, so this poll keeps waiting for the image.
+    let no_main_container = "";
+    if let Some(obstacle) = permanent_obstacle(&live_pod, no_main_container, RESTARTS) {
         return Err(Failure::broken(format!("{pod} does not start: {}", obstacle.words)));
     }
 
@@ -96,8 +98,9 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> StepResult {
         .collect();
 
     if let Err(failure) = require_objects_in_manifests(&world.stage) {
-        // The stand-ins are the violation here, so they must not excuse it as a difference from
-        // production.
+        // Each stand-in is recorded as an `Invented` assumption, a difference from production that
+        // can excuse a failure. Here the failure is that a stand-in was needed at all, so that
+        // excuse is removed.
         world.stage.assumptions.withdraw(AssumptionKind::Invented);
         return Err(failure.fixed_by(
             "Add the missing object to the resources, or correct the name by which the pod refers \
@@ -147,7 +150,8 @@ async fn require_images(
     key: &ObjectKey,
     pods: &[Value],
 ) -> StepResult {
-    // A target may create no pod at all if none of its containers can run.
+    // If the target has the image of none of the main containers, it scales the workload to zero,
+    // so no pod would ever appear. `without_program` lists the containers that lack their image.
     let is_scaled_to_zero =
         pods.is_empty() && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0);
     if is_scaled_to_zero
@@ -156,7 +160,8 @@ async fn require_images(
         return Err(missing_image(unstarted, &unstarted.container));
     }
 
-    // After an init container that was not started, no other container starts.
+    // An init container without its image blocks all other containers of the pod. `left_out`
+    // confirms that the target is known to lack that image.
     for status in pods.iter().flat_map(ContainerStatus::all) {
         let blocks_pod = status.kind != ContainerKind::Main && status.lacks_image();
         if blocks_pod && let Some(unstarted) = applied.left_out(key, status.name) {
@@ -170,16 +175,18 @@ async fn require_images(
 fn require_objects_in_manifests(stage: &ScenarioStage) -> StepResult {
     let set = stage.set()?;
     let user_manifests = stage.written_manifests()?;
+    let has_no_config_map = user_manifests.of_kind("ConfigMap").next().is_none();
+    let is_users_feature = !stage.case.is_built_in();
 
     let mut failures = Vec::new();
     for stand_in in set.objects.iter().filter(|object| stage.is_stand_in(&object.key())) {
         let must_be_in_manifests = match stand_in.kind() {
             "ServiceAccount" => true,
-            "ConfigMap" if user_manifests.of_kind("ConfigMap").next().is_none() => true,
-            // In a user's own feature, the step asks for every ConfigMap and Secret. The
-            // requirements document of the built-in system lists only a ServiceAccount and one
-            // ConfigMap.
-            "ConfigMap" | "Secret" => !stage.case.is_built_in(),
+            // A user's own feature asks for every ConfigMap and Secret. The features that ship with
+            // this tool follow a requirements document that lists only a ServiceAccount and one
+            // ConfigMap, so they accept any manifests that have a ConfigMap.
+            "ConfigMap" => is_users_feature || has_no_config_map,
+            "Secret" => is_users_feature,
             _ => false,
         };
         if must_be_in_manifests {

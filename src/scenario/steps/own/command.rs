@@ -33,11 +33,15 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 /// A command that is ready to run, also more than once.
 #[derive(Clone)]
 pub(crate) struct LocalCommand {
+    /// The runner for `bash` blocks.
     runbook: Runbook,
+    /// The prelude and the script, as one such block.
     block: Block,
     /// The script as it is written in the step, for messages.
     script: String,
+    /// The cluster on which a `kubectl` in the script acts.
     target: Arc<dyn Target>,
+    /// The working directory, which is the root of the repository.
     folder: PathBuf,
     environment: BTreeMap<String, String>,
     /// The client pod that relays the connections.
@@ -47,7 +51,8 @@ pub(crate) struct LocalCommand {
 }
 
 /// Prepares a command. Opens a loopback port for the master, and for each port of the Services in
-/// its namespace. The `prelude` runs before the script.
+/// its namespace. `prelude` is shell code that runs before the script, and that messages do not
+/// show.
 pub(in crate::scenario::steps) async fn local_command(
     world: &mut World,
     prelude: &str,
@@ -69,13 +74,15 @@ pub(in crate::scenario::steps) async fn local_command(
     let folder = world.stage.case.subject.config.root();
     let mut environment = base_environment(&master, &folder);
     add_services(world, &set, &namespace, &mut environment).await?;
+    // From now on, the scenario passes only if the user's code really connects to the deployment.
     world.premises.has_run_local_command = true;
 
     let scope = ToolScope { is_on_this_machine: true, ..world.stage.scope_of_runbooks() };
     let runbook = Runbook::with_scope(std::env::temp_dir(), scope)
         .map_err(|error| Failure::broken(error.to_string()))?;
     let block = Block {
-        // Line 1 of the generated script is the trap that records which line fails.
+        // The block comes from no Markdown file, so it gets a made-up location. It begins at line 2
+        // because the runner puts a `trap` on the line before it, to record which line fails.
         place: Place { line: 2, ..Place::of_file("bash") },
         heading: String::new(),
         id: None,
@@ -168,6 +175,7 @@ impl LocalCommand {
             .run(&self.block, target, &self.folder, &self.environment, COMMAND_TIMEOUT)
             .await
             .map_err(|error| Failure::broken(format!("{:#}", anyhow::Error::from(error))))?;
+        // A call of a tool such as `kubectl` counts as a connection to the deployment.
         let has_called_tool = !output.calls.is_empty();
         self.own_code_connected.fetch_or(has_called_tool, Ordering::Relaxed);
 

@@ -38,6 +38,7 @@ pub(crate) fn parse_steps(text: &str) -> Result<Vec<gherkin::Step>, String> {
 
 /// Parses the text as the body of a scenario. `None` unless it holds steps and nothing else.
 fn plain_steps(text: &str) -> Option<Vec<gherkin::Step>> {
+    // The text must begin with a full keyword. An `And` would have no step to continue.
     let has_keyword = ["Given ", "When ", "Then "].iter().any(|keyword| text.starts_with(keyword));
     let source = format!("Feature: own\nScenario: own\n{text}\n");
     let feature = Feature::parse(source, GherkinEnv::default()).ok()?;
@@ -52,8 +53,9 @@ fn plain_steps(text: &str) -> Option<Vec<gherkin::Step>> {
     Some(scenario.steps.clone())
 }
 
-/// Converts a step that the user's own Cucumber has parsed, and the later steps of its scenario, to
-/// Gherkin steps. A `None` in `later` is a step that the user's code implements.
+/// Serves a user who runs features with a Cucumber runner of their own. That runner sends the step
+/// to run, and the `later` steps of its scenario, with `None` for each step that the user's code
+/// implements. Returns them all as Gherkin steps, with `step` first.
 pub(super) fn restore_steps(
     world: &World,
     step: ParsedStep,
@@ -63,10 +65,11 @@ pub(super) fn restore_steps(
     for parsed in [Some(step)].into_iter().chain(later) {
         let mut step = match parsed {
             Some(parsed) => restore_step(world, parsed)?,
-            // While a Rust step runs, `run_rust_step` keeps a copy of it as the next step of the
-            // scenario. That copy serves as a placeholder for the user's step.
+            // The text of the user's step is unknown, so any Rust step serves as its placeholder.
+            // The next step of the scenario is one: `run_rust_step` has inserted it there.
             None => world.stage.case.scenario.steps[world.step_index + 1].clone(),
         };
+        // `bind_due_steps` tells steps apart by their positions, so each needs its own.
         step.position.line = steps.len() + 1;
         steps.push(step);
     }
@@ -95,8 +98,11 @@ fn learn_secrets(world: &World, step: &ParsedStep) {
     }
 }
 
-/// Runs the `due` steps now, and stops at the first failure. The `later` steps do not run. They are
-/// in the scenario only meanwhile, so that a step can look ahead and prepare for them.
+/// Runs the `due` steps now, and stops at the first failure.
+///
+/// The `later` steps do not run. They are in the scenario only during this call, because some steps
+/// look ahead. For example, a step that sends a request looks for the check of its answer in the
+/// next step.
 pub(super) async fn run_steps(
     world: &mut World,
     due: &[gherkin::Step],
@@ -107,12 +113,14 @@ pub(super) async fn run_steps(
         BaseFolder::CURRENT,
     )
     .map_err(|error| Failure::broken(error.to_string()))?;
+    // The steps come from no file, so "your code" stands in for the file name.
     let steps = expand(due.iter().chain(later), &Arc::new("your code".into()), &definitions)
         .map_err(|error| Failure::broken(error.to_string()))?;
     let bound_steps = bind_due_steps(world, &steps, due, &definitions)?;
 
-    // Insert all steps after the current one. The scenario's level of access to the cluster (its
-    // "manner") must stay the same.
+    // Insert all steps after the current one, first into a copy of the running scenario. Its
+    // `manner`, the level of access to the cluster, must stay the same. For example, a scenario
+    // that began beside others cannot add a step that disrupts the whole cluster.
     let first_index = world.step_index + 1;
     let mut case = world.stage.case.clone();
     Arc::make_mut(&mut case.scenario).steps.insert(first_index, steps.clone());
@@ -121,20 +129,30 @@ pub(super) async fn run_steps(
     }
     world.stage.case = case;
 
-    let mut result = Ok(());
-    for (step, bound) in steps.iter().zip(&bound_steps) {
-        world.step_index += 1;
-        world.inserted_step_count += 1;
-        if let Err(failure) = run_step(world, step, bound).await {
-            result = Err(failure.within(&with_keyword(step)));
-            break;
-        }
-    }
+    let result = run_bound_steps(world, &steps, &bound_steps).await;
 
-    // Take the steps that did not run out of the scenario again.
+    // `step_index` is now that of the last step that ran. Take the inserted steps after it out of
+    // the scenario again.
     let not_run = world.step_index + 1..first_index + steps.len();
     Arc::make_mut(&mut world.stage.case.scenario).steps.remove(not_run);
     result
+}
+
+/// Runs the first of the `steps`, one for each of the `bound_steps`, until one fails. Advances
+/// `world.step_index` to each step before it runs.
+async fn run_bound_steps(
+    world: &mut World,
+    steps: &[gherkin::Step],
+    bound_steps: &[BoundStep],
+) -> StepResult {
+    for (step, bound) in steps.iter().zip(bound_steps) {
+        world.step_index += 1;
+        world.inserted_step_count += 1;
+        run_step(world, step, bound)
+            .await
+            .map_err(|failure| failure.within(&with_keyword(step)))?;
+    }
+    Ok(())
 }
 
 /// The failure for steps that would change how the scenario shares the cluster with others.
@@ -188,9 +206,7 @@ fn bind_step(
     }
 }
 
-/// Runs one step. A premise is something that must have happened for a check to prove anything,
-/// such as a failover. A check whose premise is not met fails at once here, because a plain Rust
-/// test has no later moment at which to report that.
+/// Runs one step, and fails also if its pass would prove nothing.
 async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> StepResult {
     world.evidence().timeline("inner-step", serde_json::json!({ "text": with_keyword(step) }));
     world.stage.assumptions.begin_step();
@@ -200,15 +216,20 @@ async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) ->
         return Err(with_fix(world, bound, failure).await);
     }
 
+    // The pass may be void because of a difference between this test and production.
     assumed::check_pass_against_assumptions(&world.stage)?;
+
+    // A premise is something that must have happened for a check to prove anything, such as a
+    // failover. If this step has added an unmet one, fail at once, because a plain Rust test has no
+    // later moment at which to report it.
     match world.premises.unmet.get(earlier_unmet_count) {
         Some(premise) => Err(Failure::skipped(premise.reason())),
         None => Ok(()),
     }
 }
 
-/// Fails if the checks hold only in part, because a step left something out. The user's Cucumber
-/// could only show such a result as passed.
+/// Fails if the checks hold only in part, for example because a step could not query one of the
+/// servers. The user's own Cucumber runner could only show such a result as passed.
 pub(super) fn require_complete(world: &World) -> StepResult {
     for qualifier in assumed::check_pass_against_assumptions(&world.stage)? {
         if let Qualifier::NotAsked { reason, .. } = qualifier {
@@ -232,6 +253,7 @@ pub(super) fn new_notes(world: &mut World) -> Vec<String> {
     }
     for warning in recommendations::warnings(world) {
         let message = format!("warning: {}", warning.text);
+        // A warning is formatted like an error, so borrow the text of one.
         let is_violation = false;
         notes.push(ScenarioRequestError::explained(&message, &[warning], is_violation).text);
     }
@@ -239,6 +261,7 @@ pub(super) fn new_notes(world: &mut World) -> Vec<String> {
     let mut redacted: Vec<String> =
         notes.iter().map(|note| world.evidence().redactor().text(note)).collect();
     let ShownNotes(shown) = world.state.get_mut();
+    // `insert` remembers the note, and returns false if it was shown before.
     redacted.retain(|note| shown.insert(note.clone()));
     redacted
 }

@@ -69,6 +69,8 @@ impl World {
         let Some(panic) = worker.as_mut().and_then(StepWorker::take_panic) else {
             return Ok(());
         };
+        // The task may have panicked only because the pod that relays its connections has ended.
+        // The result is then inconclusive.
         let failure = panic
             .within("a task of a step in Rust panicked")
             .undecided_if(ports::relay_problem(self));
@@ -84,39 +86,46 @@ impl World {
 
 /// Calls the team's function for this step on the worker thread, and answers its requests.
 async fn run_rust_step(world: &mut World, step: &gherkin::Step) -> StepResult {
+    // After Redis has failed to start, the scenario goes on with only the checks that read files.
     if world.stage.reads_only_files {
         return Err(Failure::broken("Redis did not start"));
     }
     let rust_step =
         RustStep::find(step).ok_or_else(|| Failure::broken("the step has no function"))?;
     let source_lines = world.stage.case.scenario.source_lines(world.step_index);
-    // From now on, the scenario passes only if the team's code uses the deployment.
+    // Create the flag that records a connection of the team's code. Once the flag exists, the
+    // scenario passes only if that code uses the deployment.
     world.premises.own_code_connected.get_or_insert_default();
     ports::update_routes(world).await?;
 
+    // All Rust steps of a scenario share one worker. It is taken out of `world` for this step, so
+    // that both can be borrowed at once, and is put back below.
     let mut worker = match world.state.get_mut::<Option<StepWorker>>().take() {
         Some(worker) => worker,
         None => StepWorker::start()?,
     };
     let result_receiver = worker.call(rust_step, step);
 
-    // A built-in step that sends a request looks at the next step to find the check of its answer.
-    // The last step that the function runs must not mistake a check of the feature for its own, so
-    // a copy of the Rust step separates the two while the function runs.
+    // The built-in steps that the function runs are inserted after this step. One that sends a
+    // request looks at its next step for the check of the answer. If the function ends with such a
+    // request, and the feature goes on with a check, the two would be taken for a pair. So a copy
+    // of this step, which never runs, separates them while the function runs.
     let separator = vec![step.clone()].into();
     Arc::make_mut(&mut world.stage.case.scenario).steps.insert(world.step_index + 1, separator);
     let result = Box::pin(serve_requests(world, &mut worker, rust_step, result_receiver)).await;
-    Arc::make_mut(&mut world.stage.case.scenario)
-        .steps
-        .remove(world.step_index + 1..world.step_index + 2);
+    // `step_index` has advanced with each inserted step, so the separator still comes next.
+    let separator_range = world.step_index + 1..world.step_index + 2;
+    Arc::make_mut(&mut world.stage.case.scenario).steps.remove(separator_range);
     *world.state.get_mut::<Option<StepWorker>>() = Some(worker);
 
     result.map_err(|failure| with_step_location(failure, &source_lines))
 }
 
-/// Begins the message of a violation with the file and line of the step. Reports add that line
-/// themselves if the failure gives no verdict, or if the step is inside a step definition, in which
-/// case it has several `source_lines`.
+/// Begins the message of a violation with the file and line of the step.
+///
+/// Two kinds of failure stay as they are, because reports add the line to them anyway. One is a
+/// failure that gives no verdict. The other is that of a step inside a definition (a step that
+/// stands for a list of steps), which has several `source_lines`.
 fn with_step_location(failure: Failure, source_lines: &[StepLine]) -> Failure {
     match source_lines {
         [StepLine { place, .. }] if failure.is_violation() => {
@@ -136,9 +145,9 @@ async fn serve_requests(
 ) -> StepResult {
     let started = Instant::now();
     let timeout = register::timeout();
-    let mut first_failure: Option<Failure> = None;
+    let mut first_failed_request: Option<Failure> = None;
 
-    let result = loop {
+    let function_result = loop {
         let time_left = timeout.saturating_sub(started.elapsed());
         let event = next_event(world, worker, &mut result_receiver);
         let (request, reply_sender) =
@@ -149,8 +158,8 @@ async fn serve_requests(
             };
 
         let reply = Box::pin(reply_to(world, request)).await;
-        if first_failure.is_none() {
-            first_failure = reply.as_ref().err().cloned();
+        if first_failed_request.is_none() {
+            first_failed_request = reply.as_ref().err().cloned();
         }
         send_scenario_reply(
             reply_sender,
@@ -158,14 +167,18 @@ async fn serve_requests(
         );
     };
 
-    let result = match worker.take_panic() {
-        Some(panic) => Err(panic),
-        None => result,
-    };
-    match first_failure {
-        Some(failure) => Err(failure),
-        None => result.map_err(|failure| failure.undecided_if(ports::relay_problem(world))),
+    // A failed request takes precedence over a panic, and a panic over what the function returned.
+    let panic = worker.take_panic();
+    if let Some(failure) = first_failed_request {
+        return Err(failure);
     }
+    let result = match panic {
+        Some(panic) => Err(panic),
+        None => function_result,
+    };
+
+    // If the pod that relays the connections has ended, the deployment may not be to blame.
+    result.map_err(|failure| failure.undecided_if(ports::relay_problem(world)))
 }
 
 /// The next thing that the team's function does on the worker thread.
@@ -264,8 +277,11 @@ async fn reply_to_steps(
 ) -> StepResult<ScenarioReply> {
     world.premises.rust_step_used_scenario = true;
     let steps_result = inner::run_steps(world, steps, later).await;
+    // Even a failed step may have changed the master, so the routes are updated in any case.
     let ports_result = ports::update_routes(world).await;
 
+    // If the test machine refused something that a cluster would allow, neither result says
+    // anything about the manifests. So that is reported first.
     if let Some(failure) = world.stage.limit_hit().await {
         return Err(failure);
     }
@@ -276,8 +292,11 @@ async fn reply_to_steps(
 
 /// Converts a failure to the error that the team's code receives, with its fix and without secrets.
 fn to_request_error(world: &World, failure: Failure) -> ScenarioRequestError {
+    // A difference between the test and production may have caused the failure.
     let failure = world.reassess_failure(failure);
-    // Only the message of the outcome is needed, so the step gets no name.
+
+    // `at` makes the outcome of a scenario that failed at the named step. Only the message of that
+    // outcome is needed here, so the name is empty.
     let outcome = failure.clone().at(String::new());
     let (_, message) = step_and_message(&outcome);
     let mut error =

@@ -4,6 +4,9 @@
 //! pods. So each connection is relayed by a client pod, which this tool starts beside the
 //! deployment. A port stays the same for the whole scenario, and its route changes after a
 //! failover.
+//!
+//! The [`SurvivalRun`], or "run", is the part of a scenario that polls the Redis servers and
+//! injects faults. It knows which server is the master.
 
 use crate::{
     base::wait::{pause, watched},
@@ -89,7 +92,12 @@ impl RelayRoute {
     fn redirect(&mut self, endpoint: Endpoint, master: Option<SocketAddr>) {
         self.endpoint = endpoint;
         let Some(former) = std::mem::replace(&mut self.master, master) else { return };
-        if Some(former) != master && self.former_masters.send(former).is_err() {
+        if master == Some(former) {
+            return;
+        }
+
+        // The relay of each open connection listens on this channel.
+        if self.former_masters.send(former).is_err() {
             tracing::debug!("the former master has no connection");
         }
     }
@@ -105,7 +113,8 @@ pub(super) struct MasterPort {
 impl MasterPort {
     /// Returns the `redis://` URL of the port, including the credentials.
     pub(super) fn url(&self) -> String {
-        // The user is always named, because `redis-cli` would log in with an empty user name.
+        // The user is always named. Given `redis://:PASSWORD@…`, `redis-cli` would log in with an
+        // empty user name.
         let user = percent_encoded(self.login.username.as_deref().unwrap_or("default"));
         let credentials = match &self.login.password {
             Some(password) => format!("{user}:{}@", percent_encoded(password.expose())),
@@ -127,8 +136,8 @@ fn percent_encoded(text: &str) -> String {
     encoded
 }
 
-/// Returns the loopback address for the Service of this name. Fails if the scenario is not allowed
-/// to start a workload behind that Service.
+/// Opens a loopback port for the Service of this name, or finds the open one, and returns its
+/// address. Fails if the scenario is not allowed to start a workload behind that Service.
 pub(super) async fn port_of_service(world: &mut World, name: &str) -> StepResult<SocketAddr> {
     let manifests = world.stage.set()?;
     let (service, port) = names::service(&manifests, name)?;
@@ -141,7 +150,8 @@ pub(super) async fn port_of_service(world: &mut World, name: &str) -> StepResult
     port_of_service_port(world, &manifests, service, port).await
 }
 
-/// Returns the loopback address for this port of the Service.
+/// Opens a loopback port for this port of the Service, or finds the open one, and returns its
+/// address.
 pub(super) async fn port_of_service_port(
     world: &mut World,
     manifests: &ManifestSet,
@@ -176,9 +186,12 @@ fn selects(manifests: &ManifestSet, service: &Object, workload: &Workload<'_>) -
     services(manifests, workload).any(|other| other.key() == service.key())
 }
 
-/// Returns the loopback address that leads to the current master, with its login.
+/// Opens a loopback port that leads to the current master, or finds the open one. Returns its
+/// address with the login.
 pub(super) async fn port_of_master(world: &mut World) -> StepResult<MasterPort> {
-    if world.run().await?.observation.borrow().topology == RedisTopology::Cluster {
+    let is_redis_cluster =
+        world.run().await?.observation.borrow().topology == RedisTopology::Cluster;
+    if is_redis_cluster {
         let remedy =
             "send it commands with steps, or test it through the Service of an application";
         return Err(Failure::skipped(format!(
@@ -195,6 +208,8 @@ pub(super) async fn port_of_master(world: &mut World) -> StepResult<MasterPort> 
 
     let namespace = master.container.namespace;
     let address = listen(world, MASTER_KEY.into(), namespace, master.endpoint.clone()).await?;
+    // A new port leads straight to the master's pod. This picks its lasting route, for example
+    // through the Sentinels.
     update_routes(world).await?;
     Ok(MasterPort { address, login: master.endpoint })
 }
@@ -261,6 +276,7 @@ async fn replace_ended_clients(world: &mut World) -> StepResult {
 /// Polls Redis, and then updates the routes. A command that is sent again must reach the server
 /// that is master at that moment.
 pub(in crate::scenario::steps) async fn poll_and_update_routes(world: &mut World) -> StepResult {
+    // The run is released before `update_routes`, which fetches it again and may reload it.
     let run = world.run().await?;
     run.poll().await?;
     drop(run);
@@ -275,7 +291,8 @@ pub(super) async fn follow_master(world: &World) -> Infallible {
         return std::future::pending().await;
     };
     loop {
-        // `watched(drop, …)` keeps the pause from being reported as the scenario's current wait.
+        // A pause is normally reported as what the scenario is waiting for. This one happens in the
+        // background, so `watched` hands that report to `drop`, which discards it.
         watched(drop, pause(POLL_INTERVAL)).await;
         if let Err(failure) = poll_master(world, run).await {
             world.evidence().timeline("port", json!({ "error": failure.to_string() }));
@@ -307,17 +324,20 @@ pub(super) fn close_ports(world: &mut World) {
 /// Routes to the current master: through the Sentinels, through the Service of a single Redis, or
 /// else straight to the pod.
 async fn route_to_master(run: &SurvivalRun, route: &watch::Sender<RelayRoute>) -> StepResult {
-    let pod = run.deployment.endpoint(&run.master())?;
-    let master = pod.host.parse().ok().map(|ip| SocketAddr::new(ip, pod.port));
-    let are_sentinels = false;
-    let is_single_redis = run.expected_pods(are_sentinels) == 1;
+    let master_pod = run.deployment.endpoint(&run.master())?;
+    let master_address =
+        master_pod.host.parse().ok().map(|ip| SocketAddr::new(ip, master_pod.port));
 
-    let endpoint = match through_sentinels(run, &pod) {
+    // `expected_pods` counts either the pods of the Sentinels or those of Redis.
+    let count_sentinels = false;
+    let is_single_redis = run.expected_pods(count_sentinels) == 1;
+
+    let endpoint = match through_sentinels(run, &master_pod) {
         Some(endpoint) => endpoint,
-        None if is_single_redis => run.service_endpoint().await?.unwrap_or(pod),
-        None => pod,
+        None if is_single_redis => run.service_endpoint().await?.unwrap_or(master_pod),
+        None => master_pod,
     };
-    route.send_modify(|route| route.redirect(endpoint, master));
+    route.send_modify(|route| route.redirect(endpoint, master_address));
     Ok(())
 }
 
@@ -328,13 +348,15 @@ fn through_sentinels(run: &SurvivalRun, login: &Endpoint) -> Option<Endpoint> {
     // A view is the state of all Redis and Sentinel servers at one poll.
     let view_before_faults = run.observation.borrow().before.view.clone();
     let view_now = run.view();
-    let any_slot = None;
-    let first_master = view_before_faults.master(any_slot)?;
+    // Sentinels know a master under a name, such as `mymaster`. Find it in the entry (`monitor`)
+    // that a Sentinel had for the master before any fault.
+    let any_cluster_slot = None;
+    let original_master = view_before_faults.master(any_cluster_slot)?;
     if run.shard_masters().len() != 1 {
         return None;
     }
     let (_, monitor) =
-        view_before_faults.monitors().find(|(_, monitor)| monitor.points_to(first_master))?;
+        view_before_faults.monitors().find(|(_, monitor)| monitor.points_to(original_master))?;
 
     let sentinels: Vec<Endpoint> = view_now
         .sentinels()
@@ -343,7 +365,8 @@ fn through_sentinels(run: &SurvivalRun, login: &Endpoint) -> Option<Endpoint> {
         .collect();
     let addresses =
         sentinels.iter().map(|sentinel| (sentinel.host.clone(), sentinel.port)).collect();
-    Some(login.via_sentinels(&monitor.name, sentinels.first()?, addresses))
+    let sentinel_login = sentinels.first()?;
+    Some(login.via_sentinels(&monitor.name, sentinel_login, addresses))
 }
 
 /// Accepts connections until the task is dropped, and relays each along the current route. Sets

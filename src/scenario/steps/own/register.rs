@@ -122,9 +122,10 @@ impl RustStep {
         self.pattern().map(|pattern| arguments(pattern, text)).unwrap_or_default()
     }
 
-    /// Returns why the step cannot run, or `None` if it can. `replaced_texts` are the steps of the
-    /// features that a built-in definition has replaced, so that no Rust step would be called for
-    /// them.
+    /// Returns why the step cannot run, or `None` if it can.
+    ///
+    /// `replaced_texts` are the texts of the steps in the features that a built-in alias has
+    /// replaced. A Rust step that matches such a text would never be called.
     fn problem(&self, replaced_texts: &[String]) -> Option<String> {
         let pattern = match self.pattern() {
             Ok(pattern) => pattern,
@@ -151,10 +152,10 @@ impl RustStep {
 }
 
 fn parameter_count(pattern: &Regex) -> usize {
-    // Each parameter is one group, except that a `{string}` has a second group for single quotes,
-    // whose name ends with `_1`. The first group is the whole match.
-    let is_second_group = |name: Option<&str>| name.is_some_and(|name| name.ends_with("_1"));
-    pattern.capture_names().skip(1).filter(|name| !is_second_group(*name)).count()
+    // Each parameter is one capture group, except `{string}`, which is two: `…_0` for text in
+    // double quotes and `…_1` for text in single quotes. Group 0, the whole match, is skipped.
+    let is_single_quote_group = |name: Option<&str>| name.is_some_and(|name| name.ends_with("_1"));
+    pattern.capture_names().skip(1).filter(|name| !is_single_quote_group(*name)).count()
 }
 
 fn compile(expression: &str) -> Result<Regex, String> {
@@ -169,6 +170,7 @@ fn arguments(pattern: &Regex, text: &str) -> Vec<String> {
 
     let mut values = Vec::new();
     for (name, group) in pattern.capture_names().zip(groups.iter()).skip(1) {
+        // Only one of the two groups of a `{string}` matches.
         let Some(group) = group else { continue };
         let value = group.as_str();
         // Only the groups of a `{string}` have names: `…_0` for double quotes, `…_1` for single
@@ -182,8 +184,8 @@ fn arguments(pattern: &Regex, text: &str) -> Vec<String> {
     values
 }
 
-/// Returns an error for each Rust step that cannot run with the features of this system. Each error
-/// points to the line that registers the step.
+/// Returns an error for each Rust step that cannot run with the features of this system, which is a
+/// deployment under test. Each error points to the line that registers the step.
 pub(crate) fn registration_errors(system: &System) -> Vec<SpecError> {
     if rust_steps().is_empty() {
         return Vec::new();
@@ -204,13 +206,16 @@ pub(crate) fn registration_errors(system: &System) -> Vec<SpecError> {
     errors
 }
 
-/// Returns the original text of each step that a definition has replaced. A definition is a named
-/// list of steps, which takes the place of each step that uses its name.
+/// Returns the original text of each step in the features that a built-in alias has replaced. An
+/// alias is a built-in step that stands for a list of other steps, and that list takes its place
+/// when a feature is read.
 fn replaced_step_texts(system: &System) -> Vec<String> {
     let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
     let mut texts = Vec::new();
     for scenario in guarantees.flat_map(|guarantee| &guarantee.scenarios) {
         for (index, step) in scenario.steps.iter().enumerate() {
+            // The last source line is the step as the user wrote it. If the step now has another
+            // text, it was replaced.
             if let Some(line) = scenario.source_lines(index).pop()
                 && line.text != step.value
             {

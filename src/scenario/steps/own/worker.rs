@@ -111,6 +111,7 @@ impl StepWorker {
 
     /// Stops the thread. A thread that is blocked is left behind, and ends with the run.
     pub(super) async fn end(self) {
+        // Closing the job channel ends the loop of the thread.
         drop(self.jobs);
         drop(self.requests);
         at_most(DROP_TIMEOUT, "the state of the steps to be dropped", self.ended).await;
@@ -126,13 +127,15 @@ fn doc_string_body(text: &str) -> String {
 
 /// The body of the worker thread, which has a Tokio runtime of its own.
 fn run_thread(jobs: UnboundedReceiver<StepJob>, panics: UnboundedSender<String>) {
-    let collect_panics = move || PANIC_SENDER.set(Some(panics.clone()));
-    collect_panics();
+    // This thread and each thread that its runtime starts, as for `spawn_blocking`, must send their
+    // panics to the scenario.
+    let install_panic_sender = move || PANIC_SENDER.set(Some(panics.clone()));
+    install_panic_sender();
 
     let runtime = Builder::new_current_thread()
         .enable_all()
         .thread_name(THREAD_NAME)
-        .on_thread_start(collect_panics)
+        .on_thread_start(install_panic_sender)
         .build();
     match runtime {
         Ok(runtime) => runtime.block_on(run_jobs(jobs)),
@@ -144,6 +147,7 @@ fn run_thread(jobs: UnboundedReceiver<StepJob>, panics: UnboundedSender<String>)
 
 /// Runs one job after the other, until the scenario ends or no longer waits for a result.
 async fn run_jobs(mut jobs: UnboundedReceiver<StepJob>) {
+    // The team's own value, which the steps share. There is none before the first step.
     let mut state = None;
     while let Some(StepJob { function, invocation, mut result_sender }) = jobs.recv().await {
         let call = AssertUnwindSafe(function.invoke(&mut state, invocation)).catch_unwind();
@@ -152,7 +156,8 @@ async fn run_jobs(mut jobs: UnboundedReceiver<StepJob>) {
             () = result_sender.closed() => return,
         };
 
-        // Let a task that the function has just spawned run before the step ends.
+        // A task that the function has just spawned has not run yet. Let it run now, so that an
+        // immediate panic in it fails this step and not a later one.
         yield_now().await;
 
         let result =

@@ -48,8 +48,8 @@ pub(crate) fn nearest_step(step: &Step, built_ins: BuiltIns, definitions: &[Defi
     best.map(|best| format!("{} {}", best.keyword, best.expression)).unwrap_or_default()
 }
 
-/// Returns all known steps, the user's own first. Each of the `definitions` gets `keyword`, the
-/// keyword of the undefined step.
+/// Returns all known steps, the user's own first. A step from `definitions` is offered with
+/// `keyword`, the keyword of the undefined step.
 fn candidates(
     written_shape: &str,
     keyword: &'static str,
@@ -71,9 +71,11 @@ fn candidates(
     candidates
 }
 
-/// Returns the text of a step in lower case, with each quoted text emptied, each number as `1`, and
-/// `each` for `every`.
+/// Returns the text of a step without the values of its parameters, and in lower case. For example,
+/// `"PING" is sent to every Sentinel 30 times` becomes `"" is sent to each sentinel 1 times`.
+/// `every` becomes `each` because the two are easily confused.
 fn shape(text: &str) -> String {
+    // Of the parts between `"` characters, every second one is a quoted text.
     let outside_quotes: Vec<&str> = text.split('"').step_by(2).collect();
 
     // A run of digits becomes a single `1`.
@@ -111,10 +113,11 @@ fn with_nearest_forms(written_shape: &str, expression: &str) -> String {
         return expression.to_owned();
     }
 
-    // Each parameter starts with its form at index 0. The best form of one parameter depends on the
-    // forms of the others, so there are two rounds.
+    // `chosen_forms` holds the index of one form for each parameter, at first 0. The parameters are
+    // improved one at a time. In `{victim} is {fault}`, the victim is thus chosen while the fault
+    // is still arbitrary, so a second round chooses again.
     let mut chosen_forms = vec![0; forms_by_parameter.len()];
-    for _ in 0..2 {
+    for _round in 0..2 {
         for (parameter, forms) in forms_by_parameter.iter().enumerate() {
             chosen_forms[parameter] =
                 best_form(written_shape, expression, &chosen_forms, parameter, forms.len());
@@ -125,28 +128,28 @@ fn with_nearest_forms(written_shape: &str, expression: &str) -> String {
     with_nearest_forms(written_shape, &with_forms(expression, &chosen_forms))
 }
 
-/// Returns the index of the form that makes the expression most similar to the written step, for
-/// the parameter with the index `parameter`. The first form wins a tie. The other parameters keep
-/// their `chosen_forms`.
+/// Tries each form of one parameter, and returns the index of the form that makes the expression
+/// most similar to the written step. The first form wins a tie. The other parameters keep their
+/// `chosen_forms`.
 fn best_form(
     written_shape: &str,
     expression: &str,
     chosen_forms: &[usize],
-    parameter: usize,
+    parameter_index: usize,
     form_count: usize,
 ) -> usize {
-    let mut trial = chosen_forms.to_vec();
-    let mut best = 0;
+    let mut trial_forms = chosen_forms.to_vec();
+    let mut best_index = 0;
     let mut best_score = f64::NEG_INFINITY;
-    for form in 0..form_count {
-        trial[parameter] = form;
-        let score = similarity(written_shape, &with_forms(expression, &trial));
+    for form_index in 0..form_count {
+        trial_forms[parameter_index] = form_index;
+        let score = similarity(written_shape, &with_forms(expression, &trial_forms));
         if score > best_score {
-            best = form;
+            best_index = form_index;
             best_score = score;
         }
     }
-    best
+    best_index
 }
 
 /// Replaces each parameter that has forms by one of them. `chosen_forms` has the index of that form

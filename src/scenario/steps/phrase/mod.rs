@@ -65,7 +65,8 @@ struct ReadingOrder {
     topic: usize,
     /// `Given` comes first, then `When`, then `Then`.
     keyword: usize,
-    /// The index of the entry that lists the step in its topic.
+    /// A topic is a list of parts, each of them one step or a file of steps. This is the index of
+    /// the part that holds the step.
     part: usize,
 }
 
@@ -111,8 +112,8 @@ fn describe_function(
     let order =
         ReadingOrder { topic: position.topic, keyword: keyword as usize, part: position.part };
 
-    let keyword = definitions::keyword(keyword);
-    (order, DocumentedStep { keyword, expression, explanation, topic, place })
+    let keyword_text = definitions::keyword(keyword);
+    (order, DocumentedStep { keyword: keyword_text, expression, explanation, topic, place })
 }
 
 /// Returns the doc comment of the step function at this location, or an empty text.
@@ -125,12 +126,15 @@ pub(super) fn doc_comment(location: cucumber::step::Location) -> &'static str {
     entry.map_or("", |(.., comment)| comment)
 }
 
-/// Turns the regular expression that a Cucumber expression was compiled to back into that
-/// expression.
+/// Turns the regular expression of a step function back into the Cucumber expression that it was
+/// compiled from. For example, `^the ([^\s]+) probe fails$` becomes `the {word} probe fails`.
+///
+/// Each literal below is the text that Cucumber generates for one parameter type.
 fn expression_of_pattern(pattern: &str) -> String {
     let mut text = pattern.trim_start_matches('^').trim_end_matches('$').to_owned();
 
-    // A string is two alternatives, each in a group that is named after the parameter's number.
+    // A `{string}` has one group for double quotes and one for single quotes. Their names contain
+    // the number of the parameter, so each number is tried.
     for parameter in 0..MAX_PARAMETERS {
         let string = format!(
             r#"(?:"(?P<__{parameter}_0>[^"\\]*(?:\\.[^"\\]*)*)"|'(?P<__{parameter}_1>[^'\\]*(?:\\.[^'\\]*)*)')"#
@@ -153,6 +157,7 @@ fn expression_of_pattern(pattern: &str) -> String {
     ] {
         text = text.replace(pattern, name);
     }
+    // Cucumber also escapes each hyphen of the plain text.
     text.replace(r"\-", "-")
 }
 
@@ -181,9 +186,14 @@ pub(crate) struct ConditionalFix {
     pub(in crate::scenario::steps) fix: Fix,
 }
 
-/// Splits the doc comment of a step into its explanation and the fixes after it. A fix is written
-/// `Fix CONDITIONS: TEXT` or `Unsafe fix CONDITIONS: TEXT`.
+/// Splits the doc comment of a step, joined into one line, into its explanation and the fixes after
+/// it.
+///
+/// A fix begins with `Fix` or `Unsafe fix`, followed by optional conditions and a colon. For
+/// example, `Checks the probe. Fix with Sentinels: Add one.` has one fix, with the condition
+/// `with Sentinels`.
 pub(super) fn split_doc_comment(comment: &str) -> (&str, Vec<ConditionalFix>) {
+    // Cut one fix after the other off the end. What remains is the explanation.
     let mut explanation = comment;
     let mut fixes = Vec::new();
     while let Some((start, mark)) = last_fix_mark(explanation) {

@@ -4,11 +4,12 @@
 use crate::plan::built_in::{BuiltIns, StepTopic};
 use std::path::Path;
 
-/// The topics that belong to no particular built-in system, each as its title and its parts.
+/// The topics that belong to no particular example deployment. Each is a pair of its title and its
+/// parts. There are two kinds of part:
 ///
-/// A part is the expression of one step, or it is a file or folder below a folder `steps` and
-/// stands for all steps there. A step that is listed by its expression is not listed again with its
-/// file.
+/// * The expression of one step, such as `Redis runs`.
+/// * A path below the folder `steps`, such as `data.rs` or `survival/`. It stands for all steps
+///   there, except those that a topic lists by their expression.
 static GENERAL_TOPICS: &[StepTopic] = &[
     (
         "Start",
@@ -156,7 +157,8 @@ pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = StepTopic> {
         .chain([ALIASES])
 }
 
-/// How many of the first topics hold the steps that the manual teaches.
+/// The manual teaches the steps of this many topics at the start of [`GENERAL_TOPICS`], from
+/// "Start" to "Alerts".
 pub(super) const MANUAL_TOPIC_COUNT: usize = 8;
 
 /// The place of a step in the list of topics.
@@ -173,6 +175,8 @@ pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> To
         return position;
     }
 
+    // The step functions of an example deployment are below `systems`, so the paths in its topics
+    // may start there. A file that is not below a folder gets an empty path, which matches no part.
     let file = file.to_string_lossy();
     let path_in_steps = path_below(&file, "/steps/");
     let path_in_systems = path_below(&file, "/systems/");

@@ -3,8 +3,11 @@
 //!
 //! A `When` step fills Redis and records a [`PressureOutcome`]. The `Then` steps after it check
 //! that record. They return `Failure::violated` if Redis breaks the guarantee, and
-//! `Failure::broken` if they cannot decide. They also state premises: things that must have
-//! happened for a pass to prove anything.
+//! `Failure::broken` if they cannot decide.
+//!
+//! A premise is something that must have happened for a pass to prove anything, such as at least
+//! one eviction. If it is not met, the step goes on and may still fail, but the scenario cannot
+//! pass.
 
 use crate::{
     base::wait::{Look, Until},
@@ -48,6 +51,9 @@ const DATABASE: u64 = 0;
 const EVICTION_SETTINGS: [&str; 2] = ["maxmemory-policy", "maxmemory"];
 
 /// The outcome of a step that filled the memory of Redis.
+///
+/// There are three such steps: one writes plain keys, one writes streams, and one leaves replies
+/// unread. Each sets only the fields that it measures, and the others keep their defaults.
 #[derive(Debug, Default)]
 pub(in crate::scenario::steps) struct PressureOutcome {
     /// How many of the keys that were never read are gone.
@@ -65,9 +71,9 @@ pub(in crate::scenario::steps) struct PressureOutcome {
     eviction_goal: u64,
     /// How many of the step's writes were acknowledged, refused or left without an answer.
     writes: Tally,
-    /// Whether the step watched for an exit of Redis.
+    /// Whether the step was the one with unread replies. Only that step notices an exit of Redis.
     watched_for_exit: bool,
-    /// `None` if Redis kept running.
+    /// `None` if Redis kept running, or if the step did not watch for an exit.
     exit: Option<RedisExit>,
 }
 
@@ -175,37 +181,38 @@ async fn count_gone(
 async fn keys_are_written_under_pressure(world: &mut World, eviction_goal: u64) -> StepResult {
     let endpoint = world.endpoint(DATABASE).await?;
     let client = world.client().await?;
-    // Turn off rewrites of the append-only file, during which Redis records no use of any key.
+    // Turn off rewrites of the append-only file. During a rewrite Redis does not record which keys
+    // are read, so the busy keys would look idle to it.
     world.command(&endpoint, &["CONFIG", "SET", "auto-aof-rewrite-percentage", "0"]).await?;
 
     // Idle keys are never read, and busy keys are read all the time. Each group takes 45% of the
     // memory, which leaves a tenth free.
-    let group_size = require_maxmemory(world).await? * 45 / 100 / VALUE_SIZE as u64;
+    let keys_per_group = require_maxmemory(world).await? * 45 / 100 / VALUE_SIZE as u64;
     let mut writes = Tally::default();
     for key in ["idle:{}", "busy:{}"] {
-        let load = Load::set(key, 0..group_size, VALUE_SIZE);
+        let load = Load::set(key, 0..keys_per_group, VALUE_SIZE);
         send_writes(&client, &endpoint, load, &mut writes).await?;
     }
-    await_idle_keys(&client, &endpoint, group_size).await?;
+    await_idle_keys(&client, &endpoint, keys_per_group).await?;
 
-    // Write fresh keys until enough are evicted. `max_writes` fills Redis about four times, which
-    // is more than any eviction needs. It ends the loop if Redis never evicts.
-    let max_writes = group_size * 8;
-    let batch_size = group_size / 20;
-    let mut written = 0;
+    // Write fresh keys until enough are evicted. `max_fresh_keys` would fill Redis about four
+    // times, which is more than any eviction needs. That limit ends the loop if Redis never evicts.
+    let max_fresh_keys = keys_per_group * 8;
+    let batch_size = keys_per_group / 20;
+    let mut fresh_key_count = 0;
     let mut evicted = 0;
-    while evicted <= eviction_goal && written < max_writes && writes.refusals() == 0 {
-        read_busy_keys(&client, &endpoint, group_size).await?;
-        let load = Load::set("fresh:{}", written..written + batch_size, VALUE_SIZE);
+    while evicted <= eviction_goal && fresh_key_count < max_fresh_keys && writes.refusals() == 0 {
+        read_busy_keys(&client, &endpoint, keys_per_group).await?;
+        let load = Load::set("fresh:{}", fresh_key_count..fresh_key_count + batch_size, VALUE_SIZE);
         send_writes(&client, &endpoint, load, &mut writes).await?;
-        written += batch_size;
+        fresh_key_count += batch_size;
         evicted = info_number(world, &endpoint, "evicted_keys").await?;
     }
 
     world.data.pressure = Some(PressureOutcome {
-        idle_gone: count_gone(&client, &endpoint, "idle:{}", 0..group_size).await?,
-        busy_gone: count_gone(&client, &endpoint, "busy:{}", 0..group_size).await?,
-        fresh_gone: count_gone(&client, &endpoint, "fresh:{}", 0..written).await?,
+        idle_gone: count_gone(&client, &endpoint, "idle:{}", 0..keys_per_group).await?,
+        busy_gone: count_gone(&client, &endpoint, "busy:{}", 0..keys_per_group).await?,
+        fresh_gone: count_gone(&client, &endpoint, "fresh:{}", 0..fresh_key_count).await?,
         evicted,
         eviction_goal,
         writes,
@@ -214,8 +221,8 @@ async fn keys_are_written_under_pressure(world: &mut World, eviction_goal: u64) 
     Ok(())
 }
 
-/// Waits until the idle keys are three seconds old, because Redis counts idle time in whole
-/// seconds.
+/// Waits until the idle keys have been unused for three seconds. Redis counts idle time in whole
+/// seconds, so without this wait it could not tell them from the busy keys.
 async fn await_idle_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -> StepResult {
     // Each poll asks for another key, because one may be evicted already.
     let mut number = 0;
@@ -241,6 +248,7 @@ async fn poll_idle_time(client: &Client, endpoint: &Endpoint, key: String) -> St
     })
 }
 
+/// Reads each busy key, so that Redis counts it as recently used. The replies do not matter.
 async fn read_busy_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -> StepResult {
     client.load(endpoint, Load::command(&["EXISTS", "busy:{}"], 0..key_count)).await?;
     client.load(endpoint, Load::command(&["GETRANGE", "busy:{}", "0", "0"], 0..key_count)).await?;
@@ -257,9 +265,13 @@ fn recorded_pressure(world: &World) -> StepResult<&PressureOutcome> {
 #[then("no write was refused")]
 async fn no_write_was_refused(world: &mut World) -> StepResult {
     let pressure = recorded_pressure(world)?;
-    let is_full = pressure.writes.refused.keys().any(|reason| reason.starts_with("OOM"));
+    let ran_out_of_memory = pressure.writes.refused.keys().any(|reason| reason.starts_with("OOM"));
     let Err(failure) = require_all_acknowledged(&pressure.writes) else { return Ok(()) };
-    Err(blame_policy(world, failure, |policy| is_full && !policy.starts_with("allkeys-")))
+
+    // The keys of these steps have no expiry, so only an `allkeys-` policy may evict them. Under
+    // `noeviction` or `volatile-lru`, a full Redis refuses writes instead.
+    let prevents_eviction = |policy: &str| !policy.starts_with("allkeys-");
+    Err(blame_policy(world, failure, |policy| ran_out_of_memory && prevents_eviction(policy)))
 }
 
 /// Points the failure at the eviction policy in the manifests. If `is_cause` is true for that
@@ -297,7 +309,7 @@ fn require_all_acknowledged(writes: &Tally) -> StepResult {
 
 /// Counts which keys Redis evicted. This share or more must be keys that were never read.
 #[then(expr = "at least {int} percent of the evicted keys had been idle")]
-async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> StepResult {
+async fn evicted_keys_had_been_idle(world: &mut World, min_percent: u64) -> StepResult {
     let pressure = recorded_pressure(world)?;
     let gone = pressure.keys_gone();
     if gone == 0 {
@@ -306,12 +318,12 @@ async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> StepResu
     }
     pressure.require_enough_evictions()?;
 
-    let share = pressure.idle_gone * 100 / gone;
+    let idle_percent = pressure.idle_gone * 100 / gone;
     let text = format!(
-        "{share} percent of {gone} evicted keys had been idle ({} busy, {} fresh)",
+        "{idle_percent} percent of {gone} evicted keys had been idle ({} busy, {} fresh)",
         pressure.busy_gone, pressure.fresh_gone
     );
-    if share < percent {
+    if idle_percent < min_percent {
         return Err(blame_policy(world, Failure::violated(text), evicts_at_random));
     }
     world.stage.note(text);
@@ -321,13 +333,13 @@ async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> StepResu
 /// Counts which keys Redis evicted. No more than this share may be keys that were read all the
 /// time.
 #[then(expr = "at most {int} percent of the evicted keys were in use")]
-async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> StepResult {
+async fn evicted_keys_were_in_use(world: &mut World, max_percent: u64) -> StepResult {
     let pressure = recorded_pressure(world)?;
     pressure.require_enough_evictions()?;
 
     let gone = pressure.keys_gone();
     let text = format!("{} of {gone} evicted keys were in frequent use", pressure.busy_gone);
-    if pressure.busy_gone * 100 > gone * percent {
+    if pressure.busy_gone * 100 > gone * max_percent {
         return Err(blame_policy(world, Failure::violated(text), evicts_at_random));
     }
 
@@ -343,6 +355,8 @@ async fn used_memory_stays_within_maxmemory(world: &mut World) -> StepResult {
     world.require_premise(Premise::AtLeastOne("full store"), world.data.pressure.is_some());
     let endpoint = world.first_master().await?.endpoint;
     let used = info_number(world, &endpoint, "used_memory").await?;
+    // Redis leaves some buffers, such as that of the append-only file, out of its own comparison
+    // with `maxmemory`.
     let not_counted = info_number(world, &endpoint, "mem_not_counted_for_evict").await?;
     let maxmemory = info_number(world, &endpoint, "maxmemory").await?;
 
@@ -378,18 +392,19 @@ async fn streams_are_written_under_pressure(world: &mut World, eviction_goal: u6
     let command = ["EVAL", script.as_str(), "1", "stream:{}", "{value}"];
 
     let mut writes = Tally::default();
-    let mut written = 0;
+    let mut stream_count = 0;
     let mut evicted = 0;
-    while evicted <= eviction_goal && written < max_streams && writes.refusals() == 0 {
-        let load = Load::command(&command, written..written + batch_size).value(entry_size);
+    while evicted <= eviction_goal && stream_count < max_streams && writes.refusals() == 0 {
+        let load =
+            Load::command(&command, stream_count..stream_count + batch_size).value(entry_size);
         send_writes(&client, &endpoint, load, &mut writes).await?;
-        written += batch_size;
+        stream_count += batch_size;
         evicted = info_number(world, &endpoint, "evicted_keys").await?;
     }
 
-    let partial_streams = count_partial_streams(&client, &endpoint, written).await?;
+    let partial_streams = count_partial_streams(&client, &endpoint, stream_count).await?;
     world.data.pressure = Some(PressureOutcome {
-        streams_written: written,
+        streams_written: stream_count,
         partial_streams,
         evicted,
         eviction_goal,
@@ -405,6 +420,8 @@ async fn count_partial_streams(
     endpoint: &Endpoint,
     stream_count: u64,
 ) -> StepResult<u64> {
+    // The script returns 0 for a stream that is whole or gone. `hit_count` counts the replies other
+    // than 0.
     let script = format!(
         "local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {STREAM_ENTRIES} then return 0 \
          end return n"
@@ -447,7 +464,8 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
     let has_streams = pressure.streams_written > 0;
     world.require_premise(Premise::AtLeastOne("stream"), has_streams);
     world.stage.note(note);
-    // The prefix marks a note that contradicts a claim of the document under test.
+    // A feature may test the claims of a design document. The prefix marks this note as a
+    // contradiction of such a claim.
     world.stage.note(format!(
         "{}Redis evicts whole streams, never their old entries",
         crate::verdicts::REFUTED_PREFIX
@@ -462,20 +480,23 @@ async fn the_store_is_filled(world: &mut World) -> StepResult {
     let endpoint = world.endpoint(DATABASE).await?;
     let client = world.client().await?;
     let maxmemory = require_maxmemory(world).await?;
-    // Record the master's process before the first write, because the writes alone may get Redis
-    // killed.
+    // Record the master's process before the first write. The writes alone may get Redis killed,
+    // and only a comparison with this record shows that it has restarted.
     let run = world.run().await?;
-    let master = run.master();
+    let master_before = run.master();
 
     let mut writes = Tally::default();
     send_writes(&client, &endpoint, fragmenting_load(maxmemory), &mut writes).await?;
 
+    // No client has left a reply unread yet.
     let unread_bytes = 0;
-    let mut exit = await_answer_or_exit(&run, &master, unread_bytes).await?;
-    if exit.is_none() {
+    let exit_while_filling = await_answer_or_exit(&run, &master_before, unread_bytes).await?;
+    let exit = if exit_while_filling.is_some() {
+        exit_while_filling
+    } else {
         require_full_memory(world, &endpoint, maxmemory).await?;
-        exit = hold_unread_replies(&client, &endpoint, &run, &master).await?;
-    }
+        hold_unread_replies(&client, &endpoint, &run, &master_before).await?
+    };
 
     world.data.pressure = Some(PressureOutcome {
         watched_for_exit: true,
@@ -519,29 +540,33 @@ async fn hold_unread_replies(
     client: &Client,
     endpoint: &Endpoint,
     run: &SurvivalRun,
-    master: &Member,
+    master_before: &Member,
 ) -> StepResult<Option<RedisExit>> {
     let mut stalled_connections = Vec::new();
     let mut unread_bytes = 0;
     let mut exit = None;
     while exit.is_none() && unread_bytes < MAX_UNREAD_BYTES {
-        let connection = client.hold(endpoint, UNREAD_BYTES_INCREMENT).await;
+        let stalled_connection = client.hold(endpoint, UNREAD_BYTES_INCREMENT).await;
         unread_bytes += UNREAD_BYTES_INCREMENT;
-        exit = await_answer_or_exit(run, master, unread_bytes).await?;
-        // An error of the client counts only if Redis still runs.
+        exit = await_answer_or_exit(run, master_before, unread_bytes).await?;
+        // If Redis was killed while it buffered these replies, the connection has failed too. That
+        // is no error of the step, so the `?` applies only if Redis still runs.
         if exit.is_none() {
-            stalled_connections.push(connection?);
+            stalled_connections.push(stalled_connection?);
         }
     }
 
-    for connection in stalled_connections {
-        connection.release().await?;
+    for stalled_connection in stalled_connections {
+        stalled_connection.release().await?;
     }
     Ok(exit)
 }
 
 /// Waits until the Redis process that ran as `master_before` answers, or its container has
-/// restarted. Returns `None` if it answers. `unread_bytes` is only recorded in the exit.
+/// restarted. Returns `None` if it answers.
+///
+/// `unread_bytes` is how many bytes of unread replies the clients hold by now. It does not affect
+/// the wait, and is only copied into the [`RedisExit`].
 async fn await_answer_or_exit(
     run: &SurvivalRun,
     master_before: &Member,
@@ -588,8 +613,9 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> StepResult {
     world.require_premise(Premise::AtLeastOne("full store with unread replies"), watched_for_exit);
 
     let Some(exit) = &recorded_pressure(world)?.exit else { return Ok(()) };
-    // Redis need not survive more than the guaranteed bytes, so the reason for such an exit does
-    // not matter. A shell that wraps a killed Redis exits with a reason of its own.
+    // An exit at, say, 128 MB of unread replies is a pass, because Redis need only survive 64 MB.
+    // The reason is not checked then: if a shell wraps Redis, the container of a killed Redis may
+    // report another reason than `OOMKilled`.
     if exit.unread_bytes > GUARANTEED_UNREAD_BYTES {
         return Ok(());
     }
@@ -601,7 +627,7 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> StepResult {
         )));
     }
 
-    // The second title replaces the first, unless it turns out too long.
+    // `titled` ignores a title that is too long, so the first title is a fallback for the second.
     let failure =
         Failure::violated(format!("{} Redis ended: {}", exit.describe_moment(), exit.reason))
             .titled("Redis was ended while its memory filled")

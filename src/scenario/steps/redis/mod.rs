@@ -42,9 +42,12 @@ const SERVICE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the log of a container that has exited.
 const PREVIOUS_LOG_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The name that loads the manifests themselves, and none of their variants.
+/// The name that loads the manifests as they are. Any other name loads a variant of them, such as
+/// an overlay.
 const BASE_MANIFESTS: &str = ".";
 const DEFAULT_DATABASE: u64 = 0;
+/// Makes a wait for Redis last as long as the timeouts in the manifests allow.
+const TIMEOUT_FROM_MANIFESTS: Option<Duration> = None;
 
 impl World {
     /// Returns a setting of the first master. If there are other masters, the result of the
@@ -86,6 +89,7 @@ async fn read_info_number(client: &Client, endpoint: &Endpoint, name: &str) -> S
     if let Some(number) = replies::field(&info, name).and_then(|text| text.parse().ok()) {
         return Ok(number);
     }
+    // `INFO` lists fields such as `aof_current_size` only while the append-only file is on.
     if name.starts_with("aof_") && replies::field(&info, "aof_enabled") == Some("0") {
         return Err(Failure::absent("the append-only file is off"));
     }
@@ -112,7 +116,8 @@ async fn check_setting_of_masters(
     if wrong_values.is_empty() {
         return Ok(());
     }
-    // The message names only the first location, and the report lists all of them.
+    // `pointing_to` appends the first location to the message. `standing_at` gives the report all
+    // locations, and leaves the message as it is.
     Err(Failure::violated(format!("{name} is {}", wrong_values.join(", ")))
         .pointing_to(places.first().cloned())
         .standing_at(places))
@@ -129,7 +134,7 @@ declare!(redis_runs: StartsRedis, TakesManifestsAsWritten);
 pub(super) async fn redis_runs(world: &mut World) -> StepResult {
     let manifests = world.stage.load_set(BASE_MANIFESTS).await?;
     world.stage.apply(&manifests.objects).await?;
-    world.await_redis_ready(None).await
+    world.await_redis_ready(TIMEOUT_FROM_MANIFESTS).await
 }
 
 declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten, Names(1, "Redis"));
@@ -145,7 +150,7 @@ async fn this_redis_runs(world: &mut World, name: String) -> StepResult {
         roles.redis.iter().position(|redis| redis.server.id.workload == chosen_workload);
 
     world.stage.apply(&manifests.objects).await?;
-    world.await_redis_ready(None).await
+    world.await_redis_ready(TIMEOUT_FROM_MANIFESTS).await
 }
 
 declare!(the_manifests_are_applied: AppliesManifests, TakesManifestsAsWritten);
@@ -178,9 +183,11 @@ fn missing_service(world: &World, workload: &ObjectKey, port: u16) -> Failure {
         "no Service leads to port {port} of {workload}: its selector or its target port leads \
          elsewhere"
     );
-    let service = ObjectKey { kind: "Service".into(), ..workload.clone() };
-    let place =
-        world.stage.place_in_related_object(|_| vec![service.clone()], "/spec/ports/0/targetPort");
+    // A Service that is named like the workload is probably the one that was meant to lead to it.
+    let namesake_service = ObjectKey { kind: "Service".into(), ..workload.clone() };
+    let place = world
+        .stage
+        .place_in_related_object(|_| vec![namesake_service.clone()], "/spec/ports/0/targetPort");
 
     Failure::violated(message)
         .titled(&format!("no Service leads to port {port} of {workload}"))
@@ -206,12 +213,13 @@ async fn require_on_claim(world: &mut World, directory: &str, claim: &str) -> St
     let redis = world.stage.redis()?;
     let manifests = world.stage.set()?;
 
-    // A Compose volume has a different name once it is converted to a claim.
+    // The pod may know the claim by another name than the step does. A Compose volume is renamed
+    // when it is converted to a claim.
     let name_in_manifests = manifests
         .of_kind("PersistentVolumeClaim")
         .find(|object| object.is_called(claim))
         .map_or(claim, Object::name);
-    // A StatefulSet appends the pod's name to that of the claim template.
+    // A StatefulSet names each claim after its template and its pod, such as `data-redis-0`.
     let name_from_template = format!("{claim}-{}", json::text(&pod, "/metadata/name"));
 
     let message = match volume_at(&pod, &redis.container, directory) {
@@ -225,9 +233,9 @@ async fn require_on_claim(world: &mut World, directory: &str, claim: &str) -> St
         None => format!("Redis saves in {directory}, where no volume is mounted"),
     };
 
-    let dir_is_unmounted =
-        redis.role.data.mount.is_empty() && redis.role.server.config.setting("dir").is_some();
-    let place = if dir_is_unmounted {
+    // If the manifests set `dir` to a path that no volume covers, that setting is the line to show.
+    let has_no_mount = redis.role.data.mount.is_empty();
+    let place = if has_no_mount && redis.role.server.config.setting("dir").is_some() {
         world.stage.place_of_setting(&["dir"])
     } else {
         world.stage.place_of_data()
@@ -236,6 +244,7 @@ async fn require_on_claim(world: &mut World, directory: &str, claim: &str) -> St
         .titled(&format!("the directory in which Redis saves is not on the claim {claim}"))
         .pointing_to(place);
 
+    // If Redis saves on another persistent volume, such as a second claim, no fix is suggested.
     if redis.role.data.volume.outlives_the_pod() {
         return Err(failure);
     }
@@ -303,9 +312,12 @@ async fn data_directories(world: &mut World) -> StepResult<Vec<DataDirectory>> {
     Ok(directories)
 }
 
-/// Records that a master may still write a snapshot, unless it is known to have no `save` rule.
-/// With a `name`, only a snapshot file of that name counts.
-async fn note_possible_snapshot(world: &mut World, name: Option<&str>) -> StepResult {
+/// Limits the pass of a step that found no snapshot file. If a master has a `save` rule, it may
+/// write that file later, so the report lists a later snapshot as not checked. The same goes for a
+/// master whose rules cannot be read.
+///
+/// `forbidden_file` is the one file that the step forbids, or `None` if it forbids every file.
+async fn note_possible_snapshot(world: &mut World, forbidden_file: Option<&str>) -> StepResult {
     for master in world.every_master().await? {
         let save_rules = world.setting_of(&master, "save").await;
         let never_saves = matches!(save_rules, Ok(Some(rules)) if rules.is_empty());
@@ -314,7 +326,9 @@ async fn note_possible_snapshot(world: &mut World, name: Option<&str>) -> StepRe
             Ok(None) | Err(_) => "dump.rdb".to_owned(),
         };
 
-        if !never_saves && name.is_none_or(|name| name == snapshot_file) {
+        let may_save = !never_saves;
+        let forbids_snapshot = forbidden_file.is_none_or(|file| file == snapshot_file);
+        if may_save && forbids_snapshot {
             world.record_not_checked(
                 "a later snapshot".into(),
                 "may still be written: the setting `save` is not \"\"",
@@ -330,7 +344,7 @@ async fn note_possible_snapshot(world: &mut World, name: Option<&str>) -> StepRe
 async fn the_data_directory_holds(world: &mut World, name: String) -> StepResult {
     for DataDirectory { label, names, .. } in data_directories(world).await? {
         if !names.contains(&name) {
-            // The second title replaces the first, unless it turns out too long.
+            // `titled` ignores a title that is too long, so the first is a fallback for the second.
             return Err(Failure::violated(format!("{label} holds {names:?} and no {name}"))
                 .titled("the data directory lacks an expected file")
                 .titled(&format!("the data directory has no {name}"))
@@ -349,8 +363,9 @@ async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> St
         .iter()
         .flat_map(|directory| &directory.names)
         .find(|other| **other != name && is_same_kind_of_file(&name, other));
-    // A built-in feature asks about the exact name, which changed with Redis 7. For a user's
-    // feature, a similar file puts a caveat on the pass.
+    // A user who forbids `appendonly.aof` may not know that Redis 7 writes `appendonlydir` instead,
+    // so the report shows a caveat beside the pass. A feature that ships with this tool gets none,
+    // because it is about that very change of name.
     if let Some(other) = similar_file
         && !world.stage.case.is_built_in()
     {
@@ -412,11 +427,11 @@ fn is_read_only_mount(data: &Data, path: &str) -> bool {
 #[then("the log shows that Redis saved nothing at shutdown")]
 async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> StepResult {
     // The data directory is gone with the container, so only the log can show a snapshot.
-    world.await_redis_ready(None).await?;
+    world.await_redis_ready(TIMEOUT_FROM_MANIFESTS).await?;
     require_no_snapshot_on_shutdown(world).await?;
 
-    // Redis was killed if SIGTERM did not stop it within the grace period. `update_fault` only
-    // reads the record of the latest fault here.
+    // Redis was killed if SIGTERM did not stop it within the grace period. Despite its name,
+    // `update_fault` changes nothing here: the closure only reads the record of the latest fault.
     let was_killed = world.run().await?.update_fault(|fault| fault.outlived_grace);
     if was_killed {
         world.stage.note(
@@ -488,9 +503,10 @@ async fn previous_log(world: &mut World) -> StepResult<String> {
     let run = world.run().await?;
 
     let uid = json::text(&pod, "/metadata/uid");
-    // `before` is the state of the deployment before any fault.
+    // If a fault has replaced the pod, the log of the old one is gone. A pod has a previous log
+    // only after its container has restarted.
     let is_new_pod =
-        run.observation.borrow().before.view.members.iter().all(|member| member.uid != uid);
+        run.observation.borrow().before.view.members.iter().all(|original| original.uid != uid);
     if is_new_pod && restarts(&pod, &container.container) == 0 {
         return Err(Failure::skipped(
             "the log of the shutdown is gone with the old pod; to keep the pod, write: When Redis \
@@ -647,6 +663,8 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> StepResult {
         .titled(&format!("PING to {host}:{port} gets no PONG"))
         .pointing_to(place);
 
+    // A host such as `redis`, which is neither a qualified name nor an IP address, is taken for the
+    // name of a Service.
     let is_bare_name = !host.contains(['.', ':']);
     let is_unknown_service = is_bare_name
         && world
@@ -667,7 +685,7 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> StepResult {
 #[then("Redis does not start for lack of permission, unless it runs as root or has an fsGroup")]
 async fn redis_may_not_write(world: &mut World) -> StepResult {
     if can_write_to_root_owned_volume(world)? {
-        world.await_redis_ready(None).await?;
+        world.await_redis_ready(TIMEOUT_FROM_MANIFESTS).await?;
         world.stage.note(
             "the document's change alone is enough here: root or a group of the pod may write to \
              a fresh volume",
@@ -675,7 +693,8 @@ async fn redis_may_not_write(world: &mut World) -> StepResult {
         return Ok(());
     }
 
-    // With a log file of its own, Redis prints no reason to the container's log.
+    // With a `logfile`, Redis prints no reason to the container's log. Any exit counts then,
+    // because every log contains the empty text.
     let redis = world.stage.redis()?;
     let has_log_file =
         redis.role.server.config.value("logfile").is_some_and(|file| !file.is_empty());
@@ -710,6 +729,7 @@ fn can_write_to_root_owned_volume(world: &World) -> StepResult<bool> {
     let container_user =
         number_at(&format!("{}/securityContext/runAsUser", redis.container_pointer()));
 
+    // The container's `runAsUser` overrides the pod's. Without either, Redis is taken to be root.
     let runs_as_root = container_user.or(pod_user).is_none_or(|user| user == 0);
     Ok(fs_group.is_some() || runs_as_root)
 }

@@ -2,10 +2,10 @@
 //!
 //! The steps observe the deployment through a [`SurvivalRun`]. Each of its polls gives a view: the
 //! state of every member, which is a Redis or a Sentinel. A "monitor" is what one Sentinel reports
-//! about its master.
+//! about its master. `run.poll()` asks the members again, and `run.view()` returns the last view.
 //!
 //! A built-in scenario tests an example deployment that ships with this tool against the claims of
-//! a document. Some steps are stricter for such a scenario than for a user's own.
+//! its design document. Some steps are stricter for such a scenario than for a user's own.
 
 use crate::{
     base::{
@@ -64,6 +64,7 @@ pub(in crate::scenario::steps) async fn first_monitor(
     let container = &sentinel.server.id;
 
     let run = world.run().await?;
+    // This tool does not start a container for which it has neither the image nor a substitute.
     if let Some(not_started) = run.plan.applied.left_out(&container.workload, &container.name) {
         return Err(missing_image(not_started, "redis-sentinel"));
     }
@@ -83,8 +84,9 @@ pub(in crate::scenario::steps) async fn down_after_time(world: &mut World) -> St
     Ok(Duration::from_millis(first_monitor(world).await?.down_after_ms))
 }
 
-/// Waits until the pods have started and agree on one master. The Sentinels may still count members
-/// that are gone.
+/// Waits until the pods have started and agree on one master. Fails if there is no Sentinel.
+///
+/// A Sentinel may still count members that are gone, such as a replica whose pod was replaced.
 pub(in crate::scenario::steps) async fn await_agreed_master(
     world: &mut World,
 ) -> StepResult<Rc<SurvivalRun>> {
@@ -112,12 +114,12 @@ pub(in crate::scenario::steps) async fn await_settled(
 /// Waits until the pods agree on their masters. The timeout includes `down_after`, the time that it
 /// takes to notice a lost master.
 async fn await_agreement(world: &mut World, down_after: Duration) -> StepResult<Rc<SurvivalRun>> {
-    let timeout = world.stage.start_timeout()? + down_after + DISCOVERY_TIME;
+    let recovery_time = world.stage.start_timeout()? + down_after + DISCOVERY_TIME;
     let run = world.run().await?;
 
-    // Without a fault, the pods have already had that time during the start, so only the timeouts
-    // of the manifests apply.
-    let timeout = run.has_faults().then_some(timeout);
+    // After a fault, the pods need time to start again and to find each other. Without a fault they
+    // have already had that time, and `None` leaves only the timeouts of the manifests.
+    let timeout = run.has_faults().then_some(recovery_time);
     let final_state = run.await_goal(WaitGoal::Agreed, timeout).await?;
     world.ensure_settled(&run, "the servers do not agree on one master", final_state).await?;
     Ok(run)
@@ -165,13 +167,15 @@ pub(in crate::scenario::steps) async fn require_all_writes(
     run: &SurvivalRun,
     ledger: &Ledger,
 ) -> StepResult {
-    // A replica that was cut off reports its link as up before it has caught up.
+    // A replica that was cut off reports its link as up before it has caught up. Without this wait,
+    // the writes that it is still receiving would count as lost.
     await_replication(world, run).await?;
 
     let instances = world.every_redis().await?;
     let mut failures = Vec::new();
     for redis in &instances {
         let comparison = run.deployment.client.compare(ledger, &redis.endpoint).await?;
+        // Keep the comparison for the scenario's history, and go on with a reference to it.
         let comparison = world.engine.last_comparison.insert(comparison);
         if !comparison.is_whole() {
             let message = format!("{} does not have what clients wrote: {comparison}", redis.name);
@@ -186,7 +190,8 @@ pub(in crate::scenario::steps) async fn require_all_writes(
         instances.len(),
         ledger.acknowledged()
     ));
-    // Code in the manifests that deletes keys in bulk could still lose the writes later.
+    // The writes are there now, but code in the manifests that deletes keys in bulk, as `FLUSHALL`
+    // does, could remove them later. The report mentions such code.
     Box::pin(later_loss::qualify_deletions(world)).await
 }
 
@@ -235,7 +240,8 @@ async fn one_is_master(world: &mut World, replicas: u64) -> StepResult {
     let view = if has_sentinels {
         run.view()
     } else {
-        // Without Sentinels, the wait above also accepts masters that do not know each other.
+        // Without Sentinels, the wait above also accepts three pods that are each a master of their
+        // own. So wait until there really is one master with the replicas.
         let outcome = Until::within(DISCOVERY_TIME)
             .every(COUNT_POLL_INTERVAL)
             .met(format!("one master with {replicas} replicas"), || poll_replicas(&run, replicas))
@@ -299,9 +305,9 @@ async fn master_and_replicas_have_every_write(world: &mut World) -> StepResult {
     let agreement = await_settled(world).await.map(drop);
     let run = world.run().await?;
     if let Err(failure) = agreement {
-        // Sentinels that disagree lose no data, so a warning is enough if all replicas follow one
-        // master. But the built-in runbooks rely on this step to show that the whole deployment is
-        // healthy.
+        // If only the Sentinels disagree, and all replicas follow one master, no data is lost and a
+        // warning is enough. A built-in scenario still fails, because it relies on this step to
+        // show that the whole deployment is healthy.
         if world.stage.case.is_built_in() || !all_follow_one_master(&run) {
             return Err(failure);
         }
@@ -323,6 +329,7 @@ fn all_follow_one_master(run: &SurvivalRun) -> bool {
 #[given(expr = "a snapshot of the master takes {int} seconds, as that of a large cache does")]
 async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> StepResult {
     let reply = world.command_in_database(0, &["DBSIZE"]).await?;
+    // The delay applies to each key, so there must be at least one.
     let Some(keys @ 1..) = reply.as_u64() else {
         return Err(Failure::broken(format!("its cache has {reply} keys")));
     };
@@ -345,7 +352,8 @@ async fn their_quorum_is_a_majority(world: &mut World) -> StepResult {
         let quorum = monitor.quorum;
         let sentinels = monitor.other_sentinels + 1;
         let majority = sentinels / 2 + 1;
-        // The built-in documents name the smallest majority.
+        // With three Sentinels, a user may choose a quorum of 2 or 3. The documents of the built-in
+        // scenarios say 2.
         let highest_allowed = if world.stage.case.is_built_in() { majority } else { sentinels };
         if (majority..=highest_allowed).contains(&quorum) {
             continue;
@@ -378,7 +386,8 @@ async fn an_odd_number_watches(world: &mut World) -> StepResult {
     }
 
     let count: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
-    if !count.is_multiple_of(2) {
+    let is_odd = !count.is_multiple_of(2);
+    if is_odd {
         return Ok(());
     }
 
@@ -393,23 +402,24 @@ async fn an_odd_number_watches(world: &mut World) -> StepResult {
 /// Reads the version of every running Redis and compares it with this one, such as `7.2`.
 /// Fix: Use an image of Redis {1} or later.
 #[then(expr = "every Redis has version {string} or later")]
-async fn every_redis_has_version(world: &mut World, wanted: String) -> StepResult {
-    let unknown_version = check_image_tag(world, &wanted)?;
+async fn every_redis_has_version(world: &mut World, minimum: String) -> StepResult {
+    let doubt_about_version = check_image_tag(world, &minimum)?;
 
     let mut failures = Vec::new();
-    for member in world.every_redis().await? {
-        let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
+    for redis in world.every_redis().await? {
+        let info = world.command(&redis.endpoint, &["INFO", "server"]).await?;
         let version = info.as_str().and_then(|info| replies::field(info, "redis_version"));
         let Some(version) = version else {
-            return Err(Failure::broken(format!("{} does not report its version", member.name)));
+            return Err(Failure::broken(format!("{} does not report its version", redis.name)));
         };
 
-        if version_numbers(version) < version_numbers(&wanted) {
-            // If the version of the image is unknown, the violation becomes a skipped check.
-            let failure = Failure::violated(format!("{} is Redis {version}", member.name))
-                .titled(&format!("{} runs Redis {version}, which is too old", member.name))
+        if version_numbers(version) < version_numbers(&minimum) {
+            // If a stand-in runs in place of the image, its old version says nothing about the
+            // image, so the violation becomes a skipped check.
+            let failure = Failure::violated(format!("{} is Redis {version}", redis.name))
+                .titled(&format!("{} runs Redis {version}, which is too old", redis.name))
                 .pointing_to(world.stage.place_of_field("/image"))
-                .skipped_if_explained_by(unknown_version.clone());
+                .skipped_if_explained_by(doubt_about_version.clone());
             failures.push(failure);
         }
         world.stage.note(format!("Redis {version}"));
@@ -418,28 +428,31 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> StepResul
 }
 
 /// Judges the image by its tag if a stand-in runs in its place. A stand-in is a Redis program of
-/// this machine, which may have another version than the image. A stand-in that the user configured
-/// is judged by its own version instead.
+/// this machine, which may have another version than the image.
 ///
-/// Returns a record that the image's version is unknown, or `None` if the version of the running
-/// Redis counts.
-fn check_image_tag(world: &mut World, wanted: &str) -> StepResult<Option<Assumption>> {
+/// Returns `None` if the version of the running Redis counts: the real image runs, or the user has
+/// chosen the stand-in. Otherwise fails if the tag is older than `minimum`, or else returns the
+/// assumption that the image's version is unknown.
+fn check_image_tag(world: &mut World, minimum: &str) -> StepResult<Option<Assumption>> {
     let container = world.stage.redis()?.role.server.id;
     let workload = world.stage.redis_object()?;
     let image =
         workload.str_at(&format!("{}/image", container.pointer)).unwrap_or_default().to_owned();
 
-    let is_configured = Programs::is_configured(&world.stage.case.subject.config.images, &image);
+    let user_chose_stand_in =
+        Programs::is_configured(&world.stage.case.subject.config.images, &image);
     let applied = world.stage.applied()?;
     let is_redis_image = container.image.base() == "redis";
-    let is_replaced =
+    let runs_stand_in =
         applied.stand_ins.contains(&image) || (is_redis_image && !applied.pulled.contains(&image));
-    if is_configured || !is_replaced {
+    if user_chose_stand_in || !runs_stand_in {
         return Ok(None);
     }
 
+    // Only the tag of an image named `redis` is known to be a version of Redis. An empty tag is
+    // neither too old nor proof of a version.
     let tag = if is_redis_image { container.image.tag.as_deref().unwrap_or_default() } else { "" };
-    if is_tag_older_than(tag, wanted) {
+    if is_tag_older_than(tag, minimum) {
         return Err(Failure::violated(format!("the image is Redis {tag}"))
             .titled(&format!("the image has Redis {tag}, which is too old"))
             .pointing_to(world.stage.place_of_field("/image")));
@@ -447,10 +460,11 @@ fn check_image_tag(world: &mut World, wanted: &str) -> StepResult<Option<Assumpt
 
     let text = format!("{image} was not pulled, so its version is unknown");
     let assumption = Assumption::hindering(AssumptionKind::OtherVersion, &image, text);
-    let tag_proves_version = tag_numbers(tag) >= version_numbers(wanted);
+    let tag_proves_version = tag_numbers(tag) >= version_numbers(minimum);
     if !tag_proves_version && applied.may_run_later_version(&image) {
-        // The stand-in may be new enough although the image is not, so a pass does not count
-        // either.
+        // Suppose that the step asks for 7.2, and `redis:7` is pinned by a digest to 7.0. A
+        // stand-in with 7.4 would pass although the image is too old. `Decides` means that neither
+        // a pass nor a failure counts.
         world
             .stage
             .assumptions
@@ -459,10 +473,11 @@ fn check_image_tag(world: &mut World, wanted: &str) -> StepResult<Option<Assumpt
     Ok(Some(assumption))
 }
 
-/// Whether every version that the tag can mean is older than `wanted`. `7` means the latest 7.x.
-fn is_tag_older_than(tag: &str, wanted: &str) -> bool {
+/// Whether every version that the tag can mean is older than `minimum`. The tag `7` means the
+/// latest 7.x, so it is not older than `7.2`: only as many numbers are compared as the tag has.
+fn is_tag_older_than(tag: &str, minimum: &str) -> bool {
     let tag = tag_numbers(tag);
-    tag.iter().lt(version_numbers(wanted).iter().take(tag.len()))
+    tag.iter().lt(version_numbers(minimum).iter().take(tag.len()))
 }
 
 /// Turns the image tag `7.2-alpine` into `[7, 2]`.

@@ -17,7 +17,7 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, StepResult, World, caveat,
-        redis::check_setting_of_masters,
+        redis::{BASE_MANIFESTS, TIMEOUT_FROM_MANIFESTS, check_setting_of_masters},
         stage::{
             ScenarioStage,
             live::{container_in, pods_of, restarts},
@@ -86,7 +86,7 @@ fn replace_directive(file: &mut Value, directive: &str, new_line: &str) {
 
 /// Adds a line of `redis.conf` to the command line of Redis, as `--directive value`.
 fn add_as_option(manifests: &mut ManifestSet, line: &str) -> StepResult {
-    // Without an index, the manifests must not have several unrelated Redis.
+    // No index chooses one Redis here, so this fails if the manifests have several unrelated ones.
     let redis_index = None;
     let container = RedisUnderTest::in_set(manifests, redis_index)?.role.server.id;
     let option = format!("--{line}");
@@ -94,27 +94,30 @@ fn add_as_option(manifests: &mut ManifestSet, line: &str) -> StepResult {
     add_options(manifests, &container, Program::Redis, &words)
 }
 
-/// Command-line flags override the config file. So if a Redis has a flag that overrides the pasted
-/// line, this adds the line once more, as its last flag.
+/// Keeps a command-line flag from overriding a line that was just pasted into a config file.
+///
+/// Suppose that `maxmemory 4gb` was pasted, and Redis is started with `--maxmemory 1gb`. The flag
+/// would win, so this appends `--maxmemory 4gb` to the command line.
 fn override_flags(manifests: &mut ManifestSet, line: &str) -> StepResult {
     let mut words = line.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
-    let Some(name) = words.next().filter(|name| !ADDITIVE_DIRECTIVES.contains(name)) else {
+    let Some(name) = words.next() else { return Ok(()) };
+    if ADDITIVE_DIRECTIVES.contains(&name) {
         return Ok(());
-    };
-    let values: Vec<&str> = words.collect();
+    }
+    let pasted_values: Vec<&str> = words.collect();
 
     let flag = format!("--{name}");
     let mut options = vec![flag.as_str()];
-    options.extend_from_slice(&values);
+    options.extend_from_slice(&pasted_values);
 
     for redis in Roles::of(manifests).redis {
         // Redis reads the occurrences of a setting in this order, and the last one wins.
         let Some((last, earlier)) = redis.server.config.settings(name).split_last() else {
             continue;
         };
-        let is_overridden =
-            last.values != values && earlier.iter().any(|setting| setting.values == values);
-        if is_overridden {
+        let reads_pasted_line = earlier.iter().any(|setting| setting.values == pasted_values);
+        let ends_with_other_value = last.values != pasted_values;
+        if reads_pasted_line && ends_with_other_value {
             add_options(manifests, &redis.server.id, Program::Redis, &options)?;
         }
     }
@@ -142,8 +145,7 @@ impl World {
     }
 }
 
-/// Applies the variant with the settings in the step's doc string. The variant `.` is the
-/// manifests themselves.
+/// Pastes the settings in the step's doc string into a variant of the manifests, and applies it.
 async fn apply_with_settings(world: &mut World, variant: &str, step: &gherkin::Step) -> StepResult {
     let Some(text) = step.docstring.as_deref() else {
         return Err(Failure::broken("the feature quotes no settings"));
@@ -151,7 +153,7 @@ async fn apply_with_settings(world: &mut World, variant: &str, step: &gherkin::S
     world.stage.apply_changed(variant, |_, manifests| paste_settings(manifests, text)).await
 }
 
-/// Waits for a Redis that has exited with this text in its log.
+/// Waits for a Redis that has exited with this text in its log. An empty text accepts any exit.
 pub(in crate::scenario::steps) async fn await_exit_with_log(
     world: &mut World,
     text: &str,
@@ -171,25 +173,27 @@ async fn poll_exit_log(
     redis: &RedisUnderTest,
     text: &str,
 ) -> StepResult<Look<String>> {
-    let mut last_log = String::from("none has ended");
+    // If the wait times out, its message shows this text: the last log, or why there is none.
+    let mut last_seen = String::from("none has ended");
     for pod in pods_of(target, &redis.workload).await? {
         if restarts(&pod, &redis.container) == 0 {
             continue;
         }
 
-        // A cluster may have removed the last container while the next one starts.
+        // While the next container starts, the cluster may have removed the previous one with its
+        // log. So an error here does not end the wait.
         let container = container_in(&pod, &redis.container);
         let of_previous_container = true;
-        last_log = match target.logs(&container, of_previous_container).await {
+        last_seen = match target.logs(&container, of_previous_container).await {
             Ok(log) => String::from_utf8_lossy(&log).into_owned(),
             Err(error) => error.to_string(),
         };
-        if last_log.contains(text) {
-            let line = last_log.lines().rfind(|line| line.contains(text)).unwrap_or("nothing");
+        if last_seen.contains(text) {
+            let line = last_seen.lines().rfind(|line| line.contains(text)).unwrap_or("nothing");
             return Ok(Look::Ready(line.to_owned()));
         }
     }
-    Ok(Look::NotYet(last_log))
+    Ok(Look::NotYet(last_seen))
 }
 
 /// Converts a size to bytes and any other value to lower case, so that values can be compared.
@@ -203,16 +207,17 @@ fn normalize(value: &str) -> String {
 /// Whether the setting can be confirmed on the running Redis: Redis reports its value as it is
 /// written, and the value is no secret that a message would have to hide.
 fn is_comparable(name: &str, value: &str) -> bool {
-    let is_plain = ["", "yes", "no"].contains(&value)
+    let is_reported_as_written = ["", "yes", "no"].contains(&value)
         || roles::bytes(value).is_some()
         || CHOICE_SETTINGS.contains(&name);
-    is_plain && !mentions(name, &[SecretKind::Password, SecretKind::Auth])
+    is_reported_as_written && !mentions(name, &[SecretKind::Password, SecretKind::Auth])
 }
 
 /// Waits for Redis and confirms the settings in the step's doc string. A start script may have
 /// overridden them.
 async fn await_redis_with_settings(world: &mut World, step: &gherkin::Step) -> StepResult {
-    world.await_redis_ready(None).await?;
+    world.await_redis_ready(TIMEOUT_FROM_MANIFESTS).await?;
+    // If this tool derived the variant, such as one with a password, its change must work too.
     world.confirm_variant().await?;
 
     let text = step.docstring.as_deref().unwrap_or_default();
@@ -224,6 +229,7 @@ async fn await_redis_with_settings(world: &mut World, step: &gherkin::Step) -> S
     let (memory_settings, other_settings): (Vec<_>, Vec<_>) =
         quoted_settings.into_iter().partition(|(name, _)| name.starts_with("maxmemory"));
 
+    // Every Redis must have the memory settings. The check of the other settings is more lenient.
     world.confirm_settings(&memory_settings).await?;
     confirm_comparable_settings(world, &other_settings).await
 }
@@ -236,6 +242,7 @@ async fn confirm_comparable_settings(world: &mut World, settings: &[(&str, &str)
         for (name, wanted) in settings.iter().filter(|(name, value)| is_comparable(name, value)) {
             let actual = match world.setting_of(&member, name).await {
                 Ok(Some(actual)) if normalize(&actual) != normalize(wanted) => actual,
+                // The setting took effect, or this Redis does not know it.
                 Ok(_) => continue,
                 Err(failure) => {
                     let summary = format!("assuming that {name} took effect");
@@ -264,7 +271,7 @@ declare!(applied_with_these_settings: AppliesManifests);
 /// without waiting for Redis.
 #[when("the manifests are applied with these settings")]
 async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> StepResult {
-    apply_with_settings(world, ".", step).await
+    apply_with_settings(world, BASE_MANIFESTS, step).await
 }
 
 declare!(redis_runs_with_these_settings: StartsRedis);
@@ -272,7 +279,7 @@ declare!(redis_runs_with_these_settings: StartsRedis);
 /// ready.
 #[given("Redis runs with these settings")]
 async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> StepResult {
-    apply_with_settings(world, ".", step).await?;
+    apply_with_settings(world, BASE_MANIFESTS, step).await?;
     await_redis_with_settings(world, step).await
 }
 
@@ -307,12 +314,14 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> StepResult {
             .pointing_to(place));
     };
 
-    let actual = limit_bytes * 100 / maxmemory;
-    if actual == percent {
+    let actual_percent = limit_bytes * 100 / maxmemory;
+    if actual_percent == percent {
         return Ok(());
     }
-    Err(Failure::violated(format!("it may have {actual} percent"))
-        .titled(&format!("the memory limit is {actual} percent of maxmemory, expected {percent}"))
+    Err(Failure::violated(format!("it may have {actual_percent} percent"))
+        .titled(&format!(
+            "the memory limit is {actual_percent} percent of maxmemory, expected {percent}"
+        ))
         .pointing_to(place))
 }
 
@@ -324,12 +333,14 @@ declare!(maxmemory_is_below_the_limit: Implies("the setting 'maxmemory' of each 
 #[then("maxmemory is below the memory limit of its container")]
 async fn maxmemory_is_below_the_limit(world: &mut World) -> StepResult {
     let redis = world.stage.redis()?.role;
-    // If Redis did not start, the manifests are all that can be checked.
+    // If Redis did not start, check the manifests instead. `redis.maxmemory()` is `None` if they do
+    // not reveal the value, as when a start script computes it.
     if world.stage.reads_only_files
         && let Some(maxmemory_in_manifests) = redis.maxmemory()
     {
+        let on_no_pod = "";
         return match world.stage.memory_limit(&redis.server.id)? {
-            Some(limit) => limit.must_exceed(maxmemory_in_manifests, ""),
+            Some(limit) => limit.must_exceed(maxmemory_in_manifests, on_no_pod),
             None => Ok(()),
         };
     }
@@ -342,11 +353,12 @@ async fn maxmemory_is_below_the_limit(world: &mut World) -> StepResult {
         let maxmemory = world.setting_of(master, "maxmemory").await?;
 
         let Some(limit) = limit else {
-            // With neither a memory limit nor `maxmemory`, a pass would prove nothing.
-            let is_unbounded = maxmemory.as_deref() == Some("0");
+            // With neither a memory limit nor `maxmemory`, a pass would prove nothing. An unmet
+            // premise lets the scenario go on, but keeps it from passing.
+            let has_maxmemory = maxmemory.as_deref() != Some("0");
             world.require_premise(
                 Premise::AtLeastOne("maxmemory and no memory limit"),
-                !is_unbounded,
+                has_maxmemory,
             );
             caveat::add(
                 world,
@@ -375,6 +387,7 @@ impl MemoryLimit {
     /// such as ` on redis-1`, and may be empty.
     fn must_exceed(self, maxmemory: Option<u64>, on_pod: &str) -> StepResult {
         let Self { bytes, place } = self;
+        // For Redis, a `maxmemory` of 0 is the same as none: it means no limit.
         let maxmemory = maxmemory.unwrap_or(0);
         if (1..bytes).contains(&maxmemory) {
             return Ok(());
@@ -412,6 +425,7 @@ async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -
             .await;
     let Err(failure) = outcome else { return Ok(()) };
 
+    // The title so far quotes the actual rules, such as `save is "3600 1"`.
     let actual_rules = failure.title().unwrap_or("save has other rules");
     let title =
         format!("{actual_rules}, expected the rule `{seconds} {changes}` or a stricter one");

@@ -37,7 +37,9 @@ pub(super) struct Receivers {
 }
 
 /// Returns the instances that the addressee means. Waits up to `timeout` until all of them run and
-/// answer. An addressee such as "each Redis" leaves out the pods that are under a lasting fault.
+/// answer, and after that returns those that run.
+///
+/// An addressee such as "each Redis" leaves out the pods that are under a lasting fault.
 pub(super) async fn receivers(
     world: &mut World,
     addressee: &Addressee,
@@ -50,15 +52,15 @@ pub(super) async fn receivers(
 
     let began = Instant::now();
     await_restart(&run, timeout).await?;
-    let (members, missing) = poll(POLL_INTERVAL, async || {
+    let (members, missing_message) = poll(POLL_INTERVAL, async || {
         let view = run.poll().await?;
-        let members = addressed_members(&run, &view, addressee)?;
-        let missing = members.describe_missing(&view);
+        let addressed = addressed_members(&run, &view, addressee)?;
+        let missing_message = addressed.describe_missing(&view);
 
         let time_left = timeout.saturating_sub(began.elapsed());
-        let is_complete = missing.is_none() && members.running.iter().all(Member::answers);
-        if is_complete || time_left.is_zero() {
-            StepResult::Ok(Poll::Ready((members.running, missing)))
+        let all_answer = missing_message.is_none() && addressed.running.iter().all(Member::answers);
+        if all_answer || time_left.is_zero() {
+            StepResult::Ok(Poll::Ready((addressed.running, missing_message)))
         } else {
             StepResult::Ok(Poll::Pending("Redis to answer".into(), time_left))
         }
@@ -77,7 +79,7 @@ pub(super) async fn receivers(
         .iter()
         .map(|member| ServerInstance::from_member(&run, member))
         .collect::<StepResult<_>>()?;
-    Ok(Receivers { instances, missing_message: missing })
+    Ok(Receivers { instances, missing_message })
 }
 
 /// Waits until the masters are back after a fault from which Redis recovers by itself, because a
@@ -134,7 +136,8 @@ fn addressed_members(
     }
 }
 
-/// Returns the master of each shard, unless it has become a replica.
+/// Returns the last known master of each shard. One that has become a replica since is left out,
+/// and so counts as missing.
 fn masters(run: &SurvivalRun, view: &HealthView) -> AddressedMembers {
     let shard_masters = run.shard_masters();
     let mut running = Vec::new();
@@ -184,6 +187,8 @@ fn members_without_lasting_fault(
 
     let mut running = running_members(view, |member| member.is_sentinel == are_sentinels);
     running.retain(|member| !run.is_under_lasting_fault(member));
+    // The fault may have spared a member in a faulty pod, such as the Sentinel beside a frozen
+    // Redis. Such a member is asked only if it answers.
     running.retain(|member| member.answers() || !faulty_pods.contains(&member.pod));
 
     AddressedMembers {
@@ -205,11 +210,13 @@ fn replicas(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers
         ));
     }
 
-    // A replica that reports itself as a master still counts as a replica.
+    // Remove only the shards' known masters that still act as masters. A replica that has lost its
+    // `replicaof` and reports itself as a master stays in the list, so the request reaches it too.
     let redis_count = running.len();
     running.retain(|member| {
         let is_shard_master = masters.iter().any(|master| master.uid == member.uid);
-        !is_shard_master || is_replica(member)
+        let is_acting_master = is_shard_master && !is_replica(member);
+        !is_acting_master
     });
     let master_count = redis_count - running.len();
 
@@ -303,7 +310,7 @@ async fn start_other_run(world: &mut World, redis: &roles::Redis) -> StepResult<
 
     let run =
         Rc::new(Box::pin(SurvivalRun::start(plan, target, client, Some(start_timeout))).await?);
-    // The report must say if this tool had to help that Redis to start.
+    // If this tool had to intervene to get that Redis started, the report must say so.
     Box::pin(interventions::record(world, &run)).await;
     if !run.is_writable() {
         let container = &redis.server.id;
@@ -316,8 +323,10 @@ async fn start_other_run(world: &mut World, redis: &roles::Redis) -> StepResult<
     Ok(run)
 }
 
-/// Returns the address of a Service with the login of the Redis or Sentinel behind it, and the
-/// location of its selector. `name` may end with a port, as in `redis:6379`.
+/// Returns the address of a Service, and the location of its selector. `name` may end with a port,
+/// as in `redis:6379`.
+///
+/// The address has the password and the TLS settings of the Redis or Sentinel behind the Service.
 pub(super) async fn service_endpoint(
     world: &mut World,
     name: &str,
@@ -325,37 +334,40 @@ pub(super) async fn service_endpoint(
 ) -> StepResult<(Endpoint, Place)> {
     let manifests = world.stage.set()?;
     let roles = world.stage.roles()?;
-    let bare_name = name.split_once(':').map_or(name, |(bare_name, _)| bare_name);
+    let service_name = name.split_once(':').map_or(name, |(service_name, _)| service_name);
     let service_object = names::find_unique(
         "Service",
-        bare_name,
+        service_name,
         &manifests.of_kind("Service").collect::<Vec<_>>(),
     )?;
     let key = service_object.key();
-    let named_port = if bare_name == name { None } else { Some(service_port(&manifests, name)?) };
+    let port_in_step =
+        if service_name == name { None } else { Some(service_port(&manifests, name)?) };
 
     // The backend is the Redis or Sentinel of the manifests to which the Service leads.
     let redis_servers = roles.redis.iter().map(|redis| &redis.server);
     let sentinel_servers = roles.sentinels.iter().map(|sentinel| &sentinel.server);
     let backend =
-        redis_servers.chain(sentinel_servers).find(|server| is_backend(server, &key, named_port));
-    let login = backend_endpoint(world, backend, timeout).await?;
+        redis_servers.chain(sentinel_servers).find(|server| is_backend(server, &key, port_in_step));
+    let pod_endpoint = backend_endpoint(world, backend, timeout).await?;
 
+    // A Service may have one port with TLS and one without. Take the one that fits the pod.
     let backend_services = backend.map(|server| &server.services[..]).unwrap_or_default();
-    let matching_service_port = backend_services
+    let port_to_backend = backend_services
         .iter()
-        .find(|service| service.key == key && service.tls == login.tls.is_some());
+        .find(|service| service.key == key && service.tls == pod_endpoint.tls.is_some());
     let is_headless = service_object.json["spec"]["clusterIP"] == "None";
-    let port = match (named_port, matching_service_port) {
+    let port = match (port_in_step, port_to_backend) {
         (Some(port), _) => port,
-        (None, _) if is_headless => login.port.into(),
+        // The name of a headless Service resolves to the pods, so the pod's own port applies.
+        (None, _) if is_headless => pod_endpoint.port.into(),
         (None, Some(service)) => service.port.into(),
         (None, None) => service_port(&manifests, name)?,
     };
     let port = u16::try_from(port).map_err(|_| Failure::broken(format!("{port} is no port")))?;
 
     let host = format!("{}.{}.svc.cluster.local", key.name, key.namespace);
-    Ok((login.at(host, port), service_object.place_of("/spec/selector")))
+    Ok((pod_endpoint.at(host, port), service_object.place_of("/spec/selector")))
 }
 
 /// Returns the port number that `NAME` or `NAME:PORT` means.
@@ -364,9 +376,10 @@ fn service_port(manifests: &ManifestSet, name: &str) -> StepResult<u64> {
     Ok(port)
 }
 
-/// Whether the Service leads to this server, on `named_port` if the step names a port.
-fn is_backend(server: &roles::Server, service_key: &ObjectKey, named_port: Option<u64>) -> bool {
-    let is_wanted = |port: u16| named_port.is_none_or(|named| named == u64::from(port));
+/// Whether the Service leads to this server, on `port_in_step` if the step names a port. For a
+/// headless Service, the step may also name the server's own port.
+fn is_backend(server: &roles::Server, service_key: &ObjectKey, port_in_step: Option<u64>) -> bool {
+    let is_wanted = |port: u16| port_in_step.is_none_or(|named| named == u64::from(port));
     for service in server.services.iter().filter(|service| service.key == *service_key) {
         if is_wanted(service.port) || (service.headless && is_wanted(server.port)) {
             return true;
@@ -375,8 +388,8 @@ fn is_backend(server: &roles::Server, service_key: &ObjectKey, named_port: Optio
     false
 }
 
-/// Returns the endpoint of a pod of the server behind a Service, which includes its login. Falls
-/// back to the master's endpoint.
+/// Returns the address and the login of a pod of `backend`, the server behind a Service. If there
+/// is no such server or pod, returns those of the master.
 async fn backend_endpoint(
     world: &mut World,
     backend: Option<&roles::Server>,

@@ -81,12 +81,16 @@ pub(in crate::scenario::steps) enum AnswerStatus {
     NotSent,
 }
 
-/// The stage at which a request failed.
+/// The cause of an error of Redis. A step that expects Redis to refuse a command must not pass
+/// because of a wrong password or a typo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum ErrorOrigin {
-    /// The request itself was refused. This is the error that a step usually asks about.
+    /// Redis refuses the command, as with `NOPERM` or `READONLY`. This is the error that a step
+    /// usually asks about.
     Request,
+    /// Redis refuses the connection, for example because it has too many clients.
     Connection,
+    /// The password is wrong or missing.
     Login,
     /// The arguments of the command are wrong.
     Syntax,
@@ -100,6 +104,8 @@ impl ErrorOrigin {
     /// Classifies an error that Redis sent. `command` is `None` if the command is not known.
     pub(super) fn classify(error: &str, command: Option<&StepCommand>) -> Self {
         let error = error.to_lowercase();
+        // "unknown command" has two causes. For a real command, such as a `FLUSHALL` that was
+        // renamed away, it is a refusal. For a name such as `FLUSHAL`, it is a typo in the step.
         let is_nonexistent_command = command.is_some_and(|command| {
             !command.is_module_command() && !StepCommand::is_known_name(&command.name())
         });
@@ -188,7 +194,7 @@ pub(super) enum AnswerKind {
     Setting(String),
     /// The log of a container.
     Log,
-    /// The number of answers to another request.
+    /// A count of the answers to another request, for a step about "the number of answers".
     Number,
     /// An object of the manifests.
     Object(Arc<Object>),
@@ -231,7 +237,7 @@ impl AnswerKind {
     }
 
     /// Whether the request is one of these Redis commands. Spaces separate the names, and `|`
-    /// precedes a subcommand.
+    /// precedes a subcommand: `"INFO CLUSTER|INFO"` matches `INFO` and `CLUSTER INFO`.
     pub(super) fn is_command(&self, names: &str) -> bool {
         self.command().is_some_and(|command| command.is_one_of(names))
     }
@@ -249,7 +255,7 @@ impl AnswerKind {
     }
 
     /// Returns how to interpret the output of a shell command. If the command only prints a
-    /// variable, the name of that variable gives the unit.
+    /// variable, the name of that variable gives the unit: `printenv TTL_MS` prints milliseconds.
     fn meaning_of_output(&self) -> ValueMeaning {
         let Self::Script(script) = self else { return ValueMeaning::UNKNOWN };
         let words: Vec<&str> = script.split_whitespace().collect();
@@ -308,7 +314,8 @@ impl AnswerSource {
     pub(super) fn setting_answer(&self, value: Option<&str>) -> RequestAnswer {
         let value = match value {
             None => TypedValue::new(Shape::Nothing, NIL),
-            // A setting that is unset when it is empty holds text, even if that text is digits.
+            // A setting for which "" means "not set", such as a password or a file name, holds
+            // text. Its value `1234` must not be read as a number.
             Some(text) if self.kind.meaning().absence_marker == AbsenceMarker::Unset("") => {
                 TypedValue::text(text)
             }
@@ -320,10 +327,13 @@ impl AnswerSource {
     /// Builds the answer to a Redis command. Its value is the whole reply, except that `CONFIG GET`
     /// gives only the setting's value, and a scan gives only the items.
     pub(super) fn reply_answer(&self, command: &StepCommand, tree: &ReplyTree) -> RequestAnswer {
+        // The reply to a scan has two parts: the cursor and the items. Other replies have none.
         let scan_parts: &[ReplyTree] = match tree {
             ReplyTree::List(parts) if command.cursor_position().is_some() => &parts[..],
             _ => &[],
         };
+        // The layout says how to group a list, such as into pairs. For a scan it applies only to
+        // the items, not to the whole reply.
         let layout = if scan_parts.is_empty() { command.layout() } else { None };
         let whole_reply = TypedValue::from_reply(tree, layout);
 
@@ -335,13 +345,15 @@ impl AnswerSource {
             _ => self.value_answer(whole_reply.clone()),
         };
 
-        // `ACL DRYRUN` reports a denial as ordinary text, which a step may also compare.
+        // `ACL DRYRUN` reports a denial as ordinary text. It is marked as an error, so that a step
+        // can check for one, and as expected, so that a step can still compare the text.
         if command.is_one_of("ACL|DRYRUN") && whole_reply.text != "OK" {
             answer.status = AnswerStatus::Error(ErrorOrigin::Request);
             answer.is_expected_error = true;
         }
 
-        // With only the command and its subcommand, there is no count.
+        // Without a count as its third word, `SLOWLOG GET` or `ACL LOG` returns at most 10 entries.
+        // So a reply with exactly 10 may lack the entry that a step looks for.
         let word_count = command.bytes().len();
         let has_default_count = command.is_one_of("ACL|LOG SLOWLOG|GET") && word_count == 2;
         let may_be_cut =
@@ -351,8 +363,10 @@ impl AnswerSource {
                 Some(format!("these are only the last 10 entries; send \"{command} 1000\""));
         }
 
-        // If the value is only a part of the reply, the whole reply counts as equal to it too.
-        answer.value.alias = (whole_reply.text != answer.text).then(|| whole_reply.text.clone());
+        // For `CONFIG GET appendonly`, the value is `yes` and the whole reply is `appendonly yes`.
+        // A step may expect either, so the whole reply becomes an alias of the value.
+        let value_is_partial = whole_reply.text != answer.value.text;
+        answer.value.alias = value_is_partial.then(|| whole_reply.text.clone());
         answer.text.clone_from(&whole_reply.text);
         answer.reply = Some((whole_reply, tree.to_resp2().to_json()));
         answer
@@ -396,7 +410,8 @@ impl AnswerSource {
     ) -> RequestAnswer {
         let script = if let AnswerKind::Script(script) = &self.kind { script.as_str() } else { "" };
 
-        // With `2>&1`, the warning of `redis-cli -a` comes before the reply.
+        // `redis-cli -a` warns about the password. With `2>&1`, that warning is the first line of
+        // the output, and would be compared as a part of the reply.
         let (warning, output) = match output.split_once('\n') {
             Some((first_line, rest))
                 if first_line.starts_with("Warning: Using a password")
@@ -406,7 +421,8 @@ impl AnswerSource {
             }
             _ => ("", output),
         };
-        // The wrapper that this tool puts around `redis-cli` adds reports to standard error.
+        // This tool wraps `redis-cli` to notice errors inside a script. The wrapper writes its
+        // reports to standard error, and they are not the script's own output.
         let diagnostics = shell::without_reports(standard_error) + warning;
 
         let mut answer = self.parse_output(exit_code, output, &diagnostics);
@@ -432,7 +448,8 @@ impl AnswerSource {
             ..self.text_answer(status, output)
         };
 
-        // `CONFIG GET` prints the name before the value, and nothing for an unknown setting.
+        // `redis-cli CONFIG GET appendonly` prints the name and then `yes`. Only `yes` is the
+        // value, and the whole output is its alias. For an unknown setting, nothing is printed.
         if let Some(name) = self.kind.setting() {
             if answer.text.is_empty() {
                 answer.value = self.setting_answer(None).value;
@@ -443,6 +460,7 @@ impl AnswerSource {
             }
         }
 
+        // A list such as that of `LRANGE` is printed as lines. Turn them back into items.
         if let Some(command) = self.kind.command()
             && status.is_success()
             && command.has_flat_list()
@@ -477,12 +495,14 @@ fn why_output_is_incomplete(script: &str, output: &str) -> Option<&'static str> 
     }
 
     let command = StepCommand::from_last_in_script(script)?;
+    // A command such as `WAIT` is about the last write on its own connection.
     if command.scope() == Some(CommandScope::LastWrite) {
         return Some(
             "each redis-cli has a new connection, so it waits for no write; send both commands \
              with: is sent to Redis",
         );
     }
+    // A scan prints its next cursor first, and is finished only if that is 0.
     if command.cursor_position().is_some() && !output.starts_with("0\n") {
         return Some("this is only a part of the scan; send the command with: is sent to Redis");
     }
@@ -522,9 +542,11 @@ pub(in crate::scenario::steps) struct RequestAnswer {
     /// Describes an error in one part of a shell command, such as inside a pipeline, and what to do
     /// about it.
     pub(super) hidden_error: Option<String>,
-    /// Whether the command lists a key that does not exist, and that no earlier answer has shown.
+    /// Whether the answer is an empty list for a key that the scenario has never written or found,
+    /// as `LRANGE` returns for a mistyped key.
     pub(super) is_of_unknown_key: bool,
-    /// Whether the answer is nil or empty, for a key that the scenario has written or found before.
+    /// Whether the answer is nil or empty for a key that the scenario has written or found before,
+    /// as `GET` returns after `DEL`. It is false if only a fault can explain that the key is gone.
     pub(super) is_of_removed_key: bool,
     /// The standard error of a shell command that succeeded. Checks do not compare it.
     pub(super) standard_error: String,
@@ -532,7 +554,9 @@ pub(in crate::scenario::steps) struct RequestAnswer {
     pub(super) headers: Vec<(String, String)>,
     /// How long the request took, including the time to connect.
     pub(super) duration: Duration,
-    /// Whether a step has stated that this answer is not a success.
+    /// Whether the answer is an error that the scenario expects, as after the step
+    /// `the answer is the error "NOPERM"`. Later checks may then compare its text. Any other error
+    /// fails them.
     pub(super) is_expected_error: bool,
 }
 

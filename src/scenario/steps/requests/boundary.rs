@@ -21,8 +21,8 @@ struct TextMatch<'t> {
 /// has already found that `text` contains `wanted`. `selected` is the part of the answer that
 /// `text` comes from.
 ///
-/// Otherwise neither `contains` nor `does not contain` may pass, so the result is never
-/// [`Truth::No`]. It is one of the variants that leave both unproven.
+/// If no occurrence stands alone, neither `contains` nor `does not contain` may pass. So the result
+/// is never [`Truth::No`], which would let `does not contain` pass.
 pub(super) fn stands_alone(
     text: &str,
     wanted: &str,
@@ -35,24 +35,14 @@ pub(super) fn stands_alone(
     let is_version =
         selected.name == "image" || suggests_version(&selected.name) || suggests_version(wanted);
     let is_field_of_document = kind.document().is_some() && wanted.contains(": ");
+    // The items of a set are taken for names, and so is the value in `name: admin` of a manifest.
     let is_name = matches!(selected.value.shape, Shape::Set(_)) || is_field_of_document;
-    // `loading:0` does not match in `async_loading:0` if the text also has a field `loading`.
-    let has_exact_field =
-        wanted.find([':', '=']).is_some_and(|end| end > 0 && begins_a_word(text, &wanted[..=end]));
-
-    // This is the result if every occurrence is a part of another number or field. In an HTTP body
-    // or a log, `does not contain` with bare digits may well mean a part of a longer number, such
-    // as a card number.
+    let has_exact_field = has_field_named_in(text, wanted);
     let means_whole_number =
         is_collection || kind.setting().is_some() || wanted.contains([':', '=', ' ']);
-    let mut truth = if means_whole_number {
-        Truth::vacuous(
-            "it has this text only as a part of another number or id; write the whole of it",
-        )
-    } else {
-        Truth::Neither
-    };
 
+    // Why the last rejected word or item did not count, as advice for the author of the step.
+    let mut advice = None;
     for (start, _) in text.match_indices(wanted) {
         let occurrence =
             TextMatch { before: &text[..start], wanted, after: &text[start + wanted.len()..] };
@@ -66,12 +56,12 @@ pub(super) fn stands_alone(
         let is_other_item = is_collection && occurrence.is_in_longer_item();
         let is_other_name = is_name && occurrence.is_in_longer_name();
         if occurrence.is_negated() {
-            truth = Truth::unknown(
+            advice = Some(
                 "it has this word only as a part of its opposite; compare the whole value, or \
                  write the whole word",
             );
         } else if is_other_item || is_other_name {
-            truth = Truth::unknown(
+            advice = Some(
                 "it has this text only as a part of a longer item; write the whole item, or a \
                  prefix such as \"user:\"",
             );
@@ -79,7 +69,33 @@ pub(super) fn stands_alone(
             return Truth::Yes;
         }
     }
-    truth
+
+    match advice {
+        Some(advice) => Truth::unknown(advice),
+        None => truth_for_partial_number(means_whole_number),
+    }
+}
+
+/// Returns the result for a text that occurs only inside other numbers or fields, such as `10` in
+/// `100`. `contains` fails in any case, so the result matters only for `does not contain`.
+///
+/// If the step means a whole number, as for a setting or a list, `does not contain` proves nothing.
+/// Otherwise it fails: in an HTTP body or a log, a step may well forbid digits that are a part of a
+/// longer number, such as a card number.
+fn truth_for_partial_number(means_whole_number: bool) -> Truth {
+    if means_whole_number {
+        Truth::vacuous(
+            "it has this text only as a part of another number or id; write the whole of it",
+        )
+    } else {
+        Truth::Neither
+    }
+}
+
+/// Whether `wanted` begins with a field name, as `loading:0` does, and `text` has a field of
+/// exactly that name. The step then means that field, so `async_loading:0` is no match.
+fn has_field_named_in(text: &str, wanted: &str) -> bool {
+    wanted.find([':', '=']).is_some_and(|end| end > 0 && begins_a_word(text, &wanted[..=end]))
 }
 
 /// Whether the text is about a version, such as `redis_version` or `redis:7`. There, `7` matches
@@ -98,14 +114,17 @@ fn is_word_char(letter: char) -> bool {
 }
 
 impl TextMatch<'_> {
-    /// Whether the match runs on into the text around it: it begins or ends with a character of
-    /// this class, and the neighbouring character on that side, after `separator`, is of the same
-    /// class.
-    fn continues(&self, class: fn(char) -> bool, separator: &str) -> bool {
-        let continues_left = self.wanted.starts_with(class)
-            && self.before.strip_suffix(separator).is_some_and(|rest| rest.ends_with(class));
-        let continues_right = self.wanted.ends_with(class)
-            && self.after.strip_prefix(separator).is_some_and(|rest| rest.starts_with(class));
+    /// Whether the match runs on into the text on its left or right, with `separator` in between.
+    /// The characters on both sides of the separator must be of the given class, such as letters or
+    /// digits.
+    ///
+    /// With letters and `-`, this is true for `admin` in `admin-readonly`. With digits and an empty
+    /// separator, it is true for `10` in `100`.
+    fn continues(&self, is_in_class: fn(char) -> bool, separator: &str) -> bool {
+        let continues_left = self.wanted.starts_with(is_in_class)
+            && self.before.strip_suffix(separator).is_some_and(|rest| rest.ends_with(is_in_class));
+        let continues_right = self.wanted.ends_with(is_in_class)
+            && self.after.strip_prefix(separator).is_some_and(|rest| rest.starts_with(is_in_class));
         continues_left || continues_right
     }
 
@@ -117,6 +136,7 @@ impl TextMatch<'_> {
 
         let is_fraction =
             self.before.strip_suffix('.').is_some_and(|rest| rest.ends_with(char::is_numeric));
+        // After a letter or a digit, as in `redis-10`, a `-` is a hyphen and not a minus sign.
         let is_negative = self
             .before
             .strip_suffix('-')

@@ -36,6 +36,8 @@ use std::time::{Duration, Instant};
 
 /// The shortest time between two repetitions of a request.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// A repeated request does not wait for a connection, because that would hide an outage.
+const NO_WAIT_FOR_CONNECTION: Duration = Duration::ZERO;
 const SELF_FULFILLING_MESSAGE: &str = "`within` repeated a command that changes its own answer; wait with \
                                one that only reads, such as GET or LLEN";
 
@@ -54,8 +56,9 @@ async fn check(
     let mut check = StepCheck::new(part, subject, comparison, wait);
     check.validate().map_err(Failure::broken)?;
     if check.subject == CheckSubject::Reading(Reading::Container) {
-        // The answer is the container's whole workload, because the line numbers, the schema and
-        // the defaults belong to the workload.
+        // A check of the Redis container reads its whole workload, because the line numbers, the
+        // schema and the defaults belong to the workload. So a pointer such as `/image` gets the
+        // container's own pointer in front. The report says that other workloads were not checked.
         world.record_other_workloads_unchecked()?;
         check.prefix_pointer(world.stage.redis()?.container_pointer());
     }
@@ -64,8 +67,9 @@ async fn check(
         CheckSubject::Answers(selection) => current_exchange(world, *selection)?,
         CheckSubject::Reading(reading) => read_subject(world, reading, &check).await?,
     };
-    // The request could not foresee a check that a step in Rust runs, so it has waited through any
-    // outage. That would hide the outage from a check that must not wait.
+    // A request looks ahead at its check: before `within 5 seconds`, it does not wait for Redis to
+    // come back. It cannot look into a step that the user wrote in Rust, so before such a step it
+    // has waited. If that step now runs a check with `within`, the wait has hidden the outage.
     if exchange.precedes_rust_step && timeout_for_connection(world, Some(&check)).is_zero() {
         return Err(Failure::unprepared_by("the request"));
     }
@@ -79,15 +83,18 @@ async fn check(
     };
 
     let checks_answers = matches!(check.subject, CheckSubject::Answers(_));
+    // Repeating the request has replaced its answers, so write the latest ones to the evidence.
     if wait != Wait::No && checks_answers {
         exchange.record(world);
     }
-    // Add a caveat if the check selects a status whose counter is 0.
+    // A status such as `rdb_last_bgsave_status` is `ok` even before the first snapshot. A check of
+    // such a status gets a caveat in the report.
     super::unused_status::add_caveats(world, &exchange.answers, &check);
     let summary = outcome.map_err(|failure| weigh_other_causes(world, &check, failure))?;
 
     check_summary::store_summary(world, summary);
     world.stage.assumptions.extend(super::interpretation::assumptions(&check, &exchange.answers));
+    // Keep the latest answers, so that the next `Then` can check them too.
     if checks_answers {
         world.state.get_mut::<Requests>().last =
             Some(Exchange { step: world.step_index, ..exchange });
@@ -110,7 +117,8 @@ async fn read_subject(
     Ok(Exchange { request, answers, step: world.step_index, precedes_rust_step: false })
 }
 
-/// Downgrades a violation that a missing cookie or a stalled machine may have caused.
+/// Turns a violation into an inconclusive result if the test itself may have caused it: the client
+/// did not send a cookie, or this machine stalled during a timed check.
 fn weigh_other_causes(world: &World, check: &StepCheck, mut failure: Failure) -> Failure {
     let may_depend_on_cookies =
         matches!(check.subject, CheckSubject::Answers(_) | CheckSubject::Reading(Reading::Log(_)));
@@ -151,14 +159,18 @@ fn is_current(world: &World, exchange: &Exchange) -> bool {
 fn is_self_fulfilling(check: &StepCheck, answer: &RequestAnswer) -> bool {
     const COUNTING: &str = "APPEND HINCRBY INCR INCRBY LPUSH RPUSH ZINCRBY";
     let commands = match &check.comparison {
+        // Once these have taken the last item, they return nil. So does a second `SET` with `NX`.
         CheckComparison::Absent => {
             "BLPOP BRPOP GETDEL LMOVE LPOP RPOP RPOPLPUSH SET SPOP XREADGROUP ZPOPMAX ZPOPMIN"
         }
+        // These return 0 once there is nothing left to do, or count down to it.
         CheckComparison::Is(expected) if expected.text == "0" => {
             "DECR DEL HDEL LREM SADD SETNX SREM UNLINK XACK ZREM"
         }
-        // Repeating cannot take a counter back to 1. Only its expiry can.
+        // These count up to any number but 1. A step may wait until `INCR` returns 1 again, because
+        // only the expiry of the key can bring that about.
         CheckComparison::Is(expected) if expected.text != "1" => COUNTING,
+        // They also reach the bound of any `is at least`.
         CheckComparison::Range(Some(_), None) => COUNTING,
         _ => return false,
     };
@@ -169,7 +181,8 @@ fn is_self_fulfilling(check: &StepCheck, answer: &RequestAnswer) -> bool {
 struct WithinAttempts {
     limit: Duration,
     began: Instant,
-    /// How long the slowest of the first answers took. That counts towards the limit.
+    /// How long the request took before this check began. With several answers, it is the time of
+    /// the slowest. That time counts towards the limit too.
     first_request_took: Duration,
     /// `None` until an attempt has failed.
     first_failure: Option<Failure>,
@@ -182,7 +195,8 @@ impl WithinAttempts {
         self.began.elapsed() + self.first_request_took
     }
 
-    /// Fails if a check that holds now does not count as a pass.
+    /// Decides whether a check that holds now counts as a pass. It does not if the repetition
+    /// itself made it true, or if it holds only after the limit.
     fn accept_success(&self) -> StepResult {
         if self.is_self_fulfilling {
             return Err(Failure::broken(SELF_FULFILLING_MESSAGE));
@@ -205,13 +219,15 @@ impl WithinAttempts {
 impl Exchange {
     fn judge_answers(&mut self, check: &StepCheck, world: &World) -> StepResult<String> {
         self.require_answers()?;
+        // A request that is sent 5 times to 3 Redis has 5 rounds of 3 answers. "The first answer"
+        // and "the last answer" each mean a whole round.
         let rounds = if let Repetition::Times(times) = self.request.repetition { times } else { 1 };
         let answers_per_round = self.answers.len().div_ceil(rounds);
         judge(check, &mut self.answers, answers_per_round, world.evidence().redactor())
     }
 
-    /// Runs a check with `within`. The limit includes the outage that a fault before the request
-    /// has caused. After a rollout, the new pods must give the answer too.
+    /// Runs a check with `within`. If a fault came just before the request, the outage that it
+    /// caused counts towards the limit.
     async fn holds_within(
         &mut self,
         check: &StepCheck,
@@ -222,20 +238,23 @@ impl Exchange {
         let began = Instant::now();
         let summary = self.repeat_until(check, limit, world).await?;
 
-        // A check that expects a failure is about the outage itself.
+        // If the check held on an error or on no answer, it was waiting for the outage itself. That
+        // outage is then no delay.
         if self.answers.iter().any(|answer| !answer.status.is_success()) {
             return Ok(summary);
         }
         count_downtime(world, &self.request, &downtime, began.elapsed(), limit)?;
 
-        let has_rolled_out = watch::await_rollouts(world).await?;
-        if !has_rolled_out {
+        // If an earlier step began a rollout, an old pod may have given the answer. So wait until
+        // the old pods are gone, and then run the check again on the new ones.
+        let had_unfinished_rollout = watch::await_rollouts(world).await?;
+        if !had_unfinished_rollout {
             return Ok(summary);
         }
 
         let downtime = Downtime::from_last_fault(world);
         let began = Instant::now();
-        self.answers = self.request.send(world, Duration::ZERO).await?;
+        self.answers = self.request.send(world, NO_WAIT_FOR_CONNECTION).await?;
         let summary = self.repeat_until(check, limit, world).await?;
         count_downtime(world, &self.request, &downtime, began.elapsed(), limit)?;
         Ok(summary)
@@ -261,6 +280,8 @@ impl Exchange {
             first_failure: None,
             is_self_fulfilling: false,
         };
+        // An earlier step may have accepted an error among these answers. This check judges them
+        // afresh.
         for answer in &mut self.answers {
             answer.is_expected_error = false;
         }
@@ -284,10 +305,11 @@ impl Exchange {
         attempts: &mut WithinAttempts,
         world: &mut World,
     ) -> StepResult<Poll<String>> {
-        if attempts.first_failure.is_some() {
+        let is_retry = attempts.first_failure.is_some();
+        if is_retry {
             attempts.is_self_fulfilling |=
                 self.answers.iter().any(|answer| is_self_fulfilling(check, answer));
-            self.answers = self.request.send(world, Duration::ZERO).await?;
+            self.answers = self.request.send(world, NO_WAIT_FOR_CONNECTION).await?;
         }
 
         let failure = match self.judge_answers(check, world) {
@@ -314,6 +336,8 @@ impl Exchange {
         world: &mut World,
     ) -> StepResult<String> {
         let began = Instant::now();
+        // An error that an earlier step has accepted, such as status 503, stays accepted in the
+        // answers of every round.
         let expected_errors: Vec<_> = self
             .answers
             .iter()
@@ -323,9 +347,11 @@ impl Exchange {
 
         let mut rounds = 0;
         let summary = poll(REPEAT_INTERVAL, async || {
+            // Decide this before sending, so that the last request is sent after the time is over.
             let is_last_round = began.elapsed() >= duration;
+            // The first round uses the answers that exist already.
             if rounds > 0 {
-                self.answers = self.request.send(world, Duration::ZERO).await?;
+                self.answers = self.request.send(world, NO_WAIT_FOR_CONNECTION).await?;
                 for answer in &mut self.answers {
                     answer.is_expected_error = expected_errors.contains(&answer.status);
                 }

@@ -49,24 +49,24 @@ pub(super) fn summary<'a>(
     compared: impl Iterator<Item = (&'a RequestAnswer, Option<&'a SelectedValue>)>,
     redactor: &Redactor,
 ) -> String {
-    let mut counts: Vec<(String, usize)> = Vec::new();
+    let mut counts_by_text: Vec<(String, usize)> = Vec::new();
     let mut omitted_count = 0;
-    for (answer, actual) in compared {
-        let text = match actual {
-            Some(actual) => describe_value(check, answer, actual),
+    for (answer, selected) in compared {
+        let text = match selected {
+            Some(selected) => describe_value(check, answer, selected),
             None => describe_without_value(check, answer),
         };
-        if let Some((_, count)) = counts.iter_mut().find(|(listed, _)| *listed == text) {
+        if let Some((_, count)) = counts_by_text.iter_mut().find(|(listed, _)| *listed == text) {
             *count += 1;
-        } else if counts.len() < MAX_DISTINCT_VALUES {
-            counts.push((text, 1));
+        } else if counts_by_text.len() < MAX_DISTINCT_VALUES {
+            counts_by_text.push((text, 1));
         } else {
             omitted_count += 1;
         }
     }
 
     let mut parts = Vec::new();
-    for (text, count) in counts {
+    for (text, count) in counts_by_text {
         let text = to_short_line(&text, redactor);
         parts.push(if count == 1 { text } else { format!("{text} ({count} times)") });
     }
@@ -103,11 +103,13 @@ fn describe_without_value(check: &StepCheck, answer: &RequestAnswer) -> String {
     }
 }
 
-fn describe_value(check: &StepCheck, answer: &RequestAnswer, actual: &SelectedValue) -> String {
-    let shape = &actual.value.shape;
-    let text = &actual.value.text;
+/// Describes a compared value: a short one by its text, and a collection or a text of several lines
+/// with its size in front.
+fn describe_value(check: &StepCheck, answer: &RequestAnswer, selected: &SelectedValue) -> String {
+    let shape = &selected.value.shape;
+    let text = &selected.value.text;
     let size = describe_size(shape, text);
-    if must_hide_value(check, &answer.source.kind, actual) {
+    if must_hide_value(check, &answer.source.kind, selected) {
         return size;
     }
 
@@ -125,26 +127,27 @@ fn describe_value(check: &StepCheck, answer: &RequestAnswer, actual: &SelectedVa
 }
 
 /// Whether the value may be a secret.
-fn must_hide_value(check: &StepCheck, kind: &AnswerKind, actual: &SelectedValue) -> bool {
+fn must_hide_value(check: &StepCheck, kind: &AnswerKind, selected: &SelectedValue) -> bool {
     if kind.document().is_some_and(|object| object.kind() == "Secret") {
         return true;
     }
 
-    // Files, objects and headers may hold secrets that no name gives away. Only a value that the
-    // step names is safe.
-    let is_named_by_step = matches!(
+    // Files, objects and headers may hold secrets that no field name gives away. After `is "abc"`
+    // or a range, the step itself already tells the value, so it may be shown. After `contains` or
+    // `is present`, showing it would reveal more than the step does.
+    let step_tells_value = matches!(
         check.comparison,
         CheckComparison::Is(_) | CheckComparison::HasAt(..) | CheckComparison::Range(..)
     );
     let source_may_hold_secret = match kind {
         AnswerKind::File(_) => true,
-        AnswerKind::Object(_) => actual.value.has_parts(),
+        AnswerKind::Object(_) => selected.value.has_parts(),
         _ => false,
     };
     let is_header = matches!(check.part, AnswerPart::Header(_));
     let may_be_secret =
-        mentions(&actual.name, ALL_SECRET_KINDS) || source_may_hold_secret || is_header;
-    may_be_secret && !is_named_by_step
+        mentions(&selected.name, ALL_SECRET_KINDS) || source_may_hold_secret || is_header;
+    may_be_secret && !step_tells_value
 }
 
 /// Returns a text such as `3 items` or `1 line`.

@@ -59,14 +59,17 @@ fn compare_values(
     match comparison {
         CheckComparison::Is(expected) | CheckComparison::HasAt(expected, _) => {
             match equals(expected, actual, kind) {
-                // The scenario has seen this key before, so its name is not mistyped.
+                // Nil normally cannot pass `is not "a"`, because the key may be mistyped. But after
+                // `SET` and `DEL` of this very key, nil is a real "no".
                 Truth::Vacuous(_) if answer.is_of_removed_key => Truth::No,
                 truth => truth,
             }
         }
         CheckComparison::Present => is_present(&actual.value, actual, kind),
-        // A negative time or size stands for "never" or "unlimited".
+        // A negative time or size stands for "never" or "unlimited", so -1 must not pass
+        // `is at most 60 seconds`.
         CheckComparison::Range(..) if is_negative_amount(comparison, actual) => Truth::Neither,
+        // The same goes for `is at most 60` without a unit, but here the meaning of -1 is a guess.
         CheckComparison::Range(None, Some(high))
             if is_positive(high) && may_mean_no_limit(actual, kind) =>
         {
@@ -97,6 +100,7 @@ fn is_positive(bound: &ExpectedValue) -> bool {
 /// Whether a number without a known meaning is one that often stands for "never" or "unlimited".
 fn may_mean_no_limit(actual: &SelectedValue, kind: &AnswerKind) -> bool {
     let number = actual.value.text.as_str();
+    // If the number is known to be special, as -1 from `TTL` is, `is_number_within` handles it.
     if actual.meaning.explain_special(number).is_some() {
         return false;
     }
@@ -104,8 +108,9 @@ fn may_mean_no_limit(actual: &SelectedValue, kind: &AnswerKind) -> bool {
         return true;
     }
 
-    // A script may print a setting for which this number is special. A leading `timeout` is the
-    // program, not the setting.
+    // A script that mentions `maxmemory` and prints 0 may have printed that setting, for which 0
+    // means no limit. In `timeout 5 redis-cli`, the first word is the program and not the setting
+    // `timeout`, so it is dropped.
     let script = if let AnswerKind::Script(script) = kind {
         script.trim_start_matches("timeout ")
     } else {
@@ -124,8 +129,10 @@ fn is_nil(value: &TypedValue) -> bool {
 }
 
 /// Returns the result of comparing nil with any value, which is never a match. Nil may come from a
-/// mistyped key, so the negated check must not pass either. The exception is a command for which
-/// nil is a regular answer that means "not done".
+/// mistyped key, so the negated check must not pass either.
+///
+/// The exception is a command for which nil is a regular answer. `SET` with `NX` returns nil if it
+/// has not set the key, so `is not "OK"` may pass.
 fn compare_with_nil(actual: &SelectedValue) -> Truth {
     if actual.meaning.absence_marker == AbsenceMarker::Declined {
         Truth::No
@@ -142,13 +149,16 @@ fn equals(expected: &ExpectedValue, actual: &SelectedValue, kind: &AnswerKind) -
         return Truth::Yes;
     }
 
-    // A setting may be written with its name in front.
+    // After `CONFIG GET maxmemory`, a step may expect "maxmemory 48mb". The name is dropped, so
+    // that "48mb" is compared with the bytes that Redis reports. Such a reply has an alias, which
+    // is the name with the value.
     if value.alias.is_some()
         && let Some(rest) = expected.text.strip_prefix(&format!("{} ", actual.name))
     {
         return equals(&ExpectedValue { text: rest.into(), is_number: false }, actual, kind);
     }
 
+    // Some commands have a value in place of nil: `TTL` returns -2 if there is no such key.
     let means_no_key =
         matches!(meaning.absence_marker, AbsenceMarker::NoKey(text) if text == value.text);
     match &value.shape {
@@ -173,14 +183,17 @@ fn equals(expected: &ExpectedValue, actual: &SelectedValue, kind: &AnswerKind) -
     }
 }
 
-/// Whether the expected text is JSON that equals the actual value, or the JSON that this holds as a
-/// text.
+/// Whether the expected text is JSON with the same content as the actual value, regardless of
+/// spaces and the order of fields. The actual value may also be a text that holds JSON, as `GET`
+/// may return.
 fn is_same_json(expected: &ExpectedValue, actual: &SelectedValue) -> bool {
     let Ok(json) = serde_json::from_str::<Json>(&expected.text) else { return false };
     if let Some(inner) = actual.value.embedded_json() {
         return inner.equals(&json);
     }
 
+    // An answer that is only a text or a number is not compared as JSON. Otherwise the answer `a`
+    // would equal an expected `"a"` whose quotes belong to the text.
     let is_whole_scalar = actual.is_whole && !actual.value.has_parts();
     !is_whole_scalar && actual.value.equals(&json)
 }
@@ -203,7 +216,8 @@ fn equals_collection(expected: &ExpectedValue, value: &TypedValue) -> Truth {
         return Truth::Yes;
     }
 
-    // The caller has already compared JSON and the empty text.
+    // An expected `[1, 2]` or "" is a sensible value for a collection. `equals` has already found
+    // that it differs, so this is a plain "no".
     if expected.text.starts_with(['[', '{']) || expected.text.is_empty() {
         return Truth::No;
     }
@@ -224,6 +238,9 @@ fn equals_collection(expected: &ExpectedValue, value: &TypedValue) -> Truth {
     if value.text.is_empty() {
         return Truth::vacuous(NOTHING_SEARCHED);
     }
+    // `is not "ann"` would pass for the list `ann bob`, although its author probably meant
+    // `does not contain`. The same goes for an expected text with spaces that is one item of the
+    // list.
     if is_one_word || value.has_value_where(&|item| item.text == expected.text) {
         return Truth::vacuous(format!("it is a list, not one value; {REMEDY}"));
     }
@@ -261,6 +278,7 @@ fn equals_scalar(expected: &ExpectedValue, actual: &SelectedValue, kind: &Answer
             Err(reason) => Truth::unknown(reason),
         };
     }
+    // Redis reorders the letters of this setting: it reports `Ex` as `xE`.
     if actual.name == "notify-keyspace-events" {
         return (event_classes(text) == event_classes(&expected.text)).into();
     }
@@ -282,13 +300,15 @@ fn should_compare_as_amounts(
     let is_number = matches!(actual.value.shape, Shape::Number);
     let has_units = !matches!(actual.meaning.unit, ImplicitUnit::Unknown | ImplicitUnit::Plain)
         || kind.document().is_some();
+    // Kubernetes writes quantities such as `512Mi` and `100m`.
     let is_resource =
         ["cpu", "memory"].contains(&actual.name.as_str()) || text.ends_with(['i', 'm']);
     let is_quantity = has_units && (expected.has_unit() || is_resource);
     expected.is_number || is_number || is_quantity
 }
 
-/// Decides whether two different texts give a plain "no", or point to a mistake in the step.
+/// Judges `is` for two texts that differ. The result is a plain "no" unless the difference points
+/// to a mistake in the step, in which case `is not` must not pass.
 fn judge_different_text(
     expected: &ExpectedValue,
     actual: &SelectedValue,
@@ -297,6 +317,8 @@ fn judge_different_text(
     let text = &actual.value.text;
     let expected_text = expected.text.as_str();
 
+    // `LLEN` always returns a number, so comparing it with a word is a mistake. `GET` and scripts
+    // return the user's own data, which may be a number at one time and a word at another.
     let is_typed_by_redis =
         matches!(kind, AnswerKind::Setting(_) | AnswerKind::Command(_) | AnswerKind::Number)
             && !kind.is_command("EVAL EVALSHA FCALL GET");
@@ -323,6 +345,7 @@ fn judge_different_text(
     if kind.document().is_some() && text.trim().eq_ignore_ascii_case(expected_text.trim()) {
         return Truth::vacuous("it differs only in capitals or spaces; write it as it is");
     }
+    // For example, the step expects `text/html`, and the header is `text/html; charset=utf-8`.
     if text.starts_with(&format!("{expected_text};")) {
         return Truth::vacuous("it is this value with parameters; write: does not contain");
     }
@@ -363,7 +386,8 @@ fn is_within(
 }
 
 /// Whether a list has one item for each key, field or member that the command asked for, as those
-/// of `MGET` and `HTTL` do.
+/// of `MGET` and `HTTL` do. Such a command is recognized by its absence marker, which says how an
+/// item reports a missing key. For other lists, such as that of `LRANGE`, the marker is unknown.
 fn has_item_for_each_key(actual: &SelectedValue) -> bool {
     actual.is_whole && actual.meaning.absence_marker != AbsenceMarker::Unknown
 }
@@ -374,8 +398,8 @@ fn is_number_within(
     number: &str,
     actual: &SelectedValue,
 ) -> Truth {
-    // A special value, such as a TTL of -1, is in no range. But a range with a negative bound is
-    // about the special values themselves.
+    // A special value is in no range: a TTL of -1 means "never", so it is not "at most 60". But a
+    // step such as `is at least -1` is about the special values themselves.
     let has_negative_bound = low.iter().chain(&high).any(|bound| bound.text.starts_with('-'));
     if actual.meaning.explain_special(number).is_some() && !has_negative_bound {
         return Truth::Neither;
@@ -385,7 +409,9 @@ fn is_number_within(
     match (low.map(order_to).transpose(), high.map(order_to).transpose()) {
         (Err(reason), _) | (_, Err(reason)) => Truth::unknown(reason),
         (Ok(to_low), Ok(to_high)) => {
-            (to_low != Some(Ordering::Less) && to_high != Some(Ordering::Greater)).into()
+            let is_too_low = to_low == Some(Ordering::Less);
+            let is_too_high = to_high == Some(Ordering::Greater);
+            if is_too_low || is_too_high { Truth::No } else { Truth::Yes }
         }
     }
 }
@@ -401,19 +427,22 @@ fn is_present(value: &TypedValue, actual: &SelectedValue, kind: &AnswerKind) -> 
         );
     }
 
+    // Redis returns an empty list or map for a missing key. In the manifests, or as a field of an
+    // HTTP body, an empty list is still present.
     let is_reply = kind.command().is_some();
     let empty_means_absent = is_reply || is_whole_output(actual, kind);
     match &value.shape {
         Shape::List(items) if is_reply && has_item_for_each_key(actual) => {
             Truth::combine_all(items.iter().map(|item| is_present(item, actual, kind)))
         }
+        // Some of the items are nil, but not all.
         Shape::List(items) if is_reply && items.iter().any(is_nil) && !is_nil(value) => {
             Truth::unknown(
                 "some of its items are nil; compare one, such as: the field \"/0\" of the answer",
             )
         }
         Shape::List(items) | Shape::Set(items) if empty_means_absent => {
-            (!items.iter().all(is_nil)).into()
+            items.iter().any(|item| !is_nil(item)).into()
         }
         Shape::Map(fields) if empty_means_absent => (!fields.is_empty()).into(),
         Shape::List(_) | Shape::Set(_) | Shape::Map(_) => Truth::Yes,
@@ -450,6 +479,8 @@ fn exists_without_content(actual: &SelectedValue, kind: &AnswerKind) -> bool {
         Shape::Map(channels) if kind.is_command("PUBSUB") => {
             channels.iter().any(|(_, subscribers)| subscribers.text == "0")
         }
+        // These replies hold a cursor or a stream's name even if they have no entry. The fields of
+        // an entry are a map, so a reply without any map has no entry.
         Shape::List(_) if kind.is_command("XAUTOCLAIM XREADGROUP") => {
             !value.has_value_where(&|part| matches!(part.shape, Shape::Map(_)))
         }
@@ -471,14 +502,18 @@ fn is_scalar_present(value: &TypedValue, actual: &SelectedValue, kind: &AnswerKi
     let is_special = actual.meaning.explain_special(text).is_some();
     let is_number = matches!(value.shape, Shape::Number);
     match actual.meaning.absence_marker {
+        // For example, `TTL` returns -2 for a missing key, and `requirepass` is "" if it is not
+        // set.
         AbsenceMarker::NoKey(marker) | AbsenceMarker::Unset(marker) if text == marker => Truth::No,
+        // `TTL` returns -1. The step could mean that the key is present, or that its expiry is.
         AbsenceMarker::NoKey(_) if is_special => {
             Truth::unknown("the key exists without an expiry; write: is -1, or send EXISTS")
         }
         AbsenceMarker::Nil if is_special => {
             Truth::unknown("the field is there, but it is not set; compare its value")
         }
-        // The value counts how many of the things that were asked for exist.
+        // `EXISTS a b` returns 2 if both keys are present. With 1, they are neither present nor
+        // absent.
         AbsenceMarker::Below(full_count) => match text.parse::<usize>() {
             Ok(0) => Truth::No,
             Ok(count) if count < full_count => Truth::Neither,

@@ -1,7 +1,7 @@
 //! The cookie jar for a scenario's HTTP requests.
 //!
 //! Cookies are sent only after the step `the client keeps cookies`. But they are always stored, so
-//! that a refused request can be traced to a cookie that was not sent.
+//! that a refused request can be traced to a cookie that was not sent. Such a cookie is "withheld".
 
 use crate::{
     base::{
@@ -59,8 +59,8 @@ impl Cookies {
     }
 }
 
-/// Adds a caveat to a passing step if a cookie was not sent. A missing cookie can lead to any
-/// status, such as 200 with an empty cart.
+/// Adds a caveat, a reservation that the report shows beside a pass, if a cookie was withheld. A
+/// missing cookie can lead to any status, such as 200 with an empty cart.
 pub(super) fn qualify_pass(world: &mut World) {
     let Some(answer) = Cookies::for_scenario(world).jar().first_doubtful_answer.clone() else {
         return;
@@ -115,7 +115,8 @@ impl AnswerWithoutCookie {
 struct CookieJar {
     sends_cookies: bool,
     stored: Vec<StoredCookie>,
-    /// The first refusal or redirect of a request that lacked a cookie.
+    /// The first refusal or redirect of a request that lacked a cookie. It can explain a later
+    /// failure.
     first_refusal: Option<AnswerWithoutCookie>,
     /// The first answer that casts doubt on a pass: such a refusal or redirect, or any answer to a
     /// request that lacked a cookie of its own host.
@@ -123,6 +124,8 @@ struct CookieJar {
 }
 
 impl CookieJar {
+    /// Returns a copy of the request with a `Cookie` header, or with the record of a withheld
+    /// cookie. A request whose step has set that header itself stays as it is.
     fn outgoing(&self, request: &HttpRequest, now: Timestamp) -> OutgoingRequest {
         let mut request = request.clone();
         if header(&request.headers, "cookie").is_some() {
@@ -142,6 +145,7 @@ impl CookieJar {
             if self.sends_cookies && is_same_host {
                 pairs.push(format!("{}={}", cookie.name, cookie.value));
             } else if is_same_host || withheld.is_none() {
+                // Only one withheld cookie is reported. One of this host replaces one of another.
                 let remedy =
                     if self.sends_cookies { SAME_HOST_ADVICE } else { KEEP_COOKIES_ADVICE };
                 withheld = Some(WithheldCookie { name: cookie.name.clone(), remedy, is_same_host });
@@ -151,12 +155,15 @@ impl CookieJar {
         if pairs.is_empty() {
             return OutgoingRequest { request, withheld };
         }
-        // A host with cookies of its own does not need those of another.
+        // The request has cookies of its own host, so one of another host is not reported as
+        // withheld.
         request.headers.push(("Cookie".to_owned(), pairs.join("; ")));
         OutgoingRequest { request, withheld: None }
     }
 
     fn store(&mut self, sent: OutgoingRequest, answer: &HttpAnswer, now: Timestamp) {
+        // A missing cookie of this host may change any answer. One that another host has set is
+        // suspected only if the answer looks like a call to log in: a redirect, 401 or 403.
         let may_ask_for_login = matches!(answer.status, 301..=303 | 307 | 308 | 401 | 403);
         if let Some(cookie) = sent.withheld
             && (may_ask_for_login || cookie.is_same_host)
@@ -225,8 +232,9 @@ impl StoredCookie {
         let mut parts = line.split(';');
         let name_and_value = Cookie::parse(parts.next()?).ok()?;
 
-        // The parser refuses a whole line for one wrong attribute, which a browser only skips. So
-        // each attribute is parsed alone, on a dummy cookie. They are reversed, so the last wins.
+        // The parser refuses a whole line for one wrong attribute, such as `Max-Age=soon`, which a
+        // browser only skips. So each attribute is parsed alone, on the dummy cookie `a=b`. If an
+        // attribute is repeated, the last one counts, so the list is searched from its end.
         let dummy_lines: Vec<String> = parts.map(|attribute| format!("a=b;{attribute}")).collect();
         let attributes: Vec<Cookie<'_>> =
             dummy_lines.iter().rev().filter_map(|line| Cookie::parse(line.as_str()).ok()).collect();
@@ -259,6 +267,7 @@ impl StoredCookie {
     /// Whether the cookie covers this path and has not expired.
     fn applies_to(&self, path: &str, now: Timestamp) -> bool {
         let Some(rest) = path.strip_prefix(&self.path) else { return false };
+        // The cookie path `/account` covers `/account/me`, but not `/accounts`.
         let is_below = rest.is_empty() || rest.starts_with('/') || self.path.ends_with('/');
         is_below && self.expires.is_none_or(|expires| now.as_millisecond() < expires)
     }

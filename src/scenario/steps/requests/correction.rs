@@ -19,8 +19,8 @@ use std::{cmp::Ordering, num::NonZeroU32};
 
 /// The letters that `notify-keyspace-events` accepts.
 const EVENT_CLASSES: &str = "AKEg$lshzxetmdn";
-/// Pieces of pointers into maps whose values are always strings. `abels/` matches both `labels` and
-/// `matchLabels`.
+/// Pieces of JSON pointers that lead into maps whose values are always strings. `abels/` lacks its
+/// first letter on purpose, so that it matches both `labels/` and `matchLabels/`.
 const STRING_MAPS: [&str; 3] = ["/data/", "abels/", "/annotations/"];
 
 /// Returns the edit for a failed check. Returns `None` unless the check names one value for a
@@ -45,11 +45,14 @@ fn correct_field(
     comparison: &CheckComparison,
     actual: Option<&SelectedValue>,
 ) -> Option<Correction> {
-    // The fields of a Compose service have other names in its file.
+    // A Compose service is checked as the Kubernetes object that it is converted to, so the pointer
+    // does not exist in the user's file. An edit of a Secret would put its value in the report. A
+    // bare field name, without a leading `/`, does not say where the edit belongs.
     if object.kind() == "Secret" || object.is_of_compose() || !pointer.starts_with('/') {
         return None;
     }
 
+    // A correction without a value removes the field.
     let value = if matches!(comparison, CheckComparison::Absent) {
         None
     } else {
@@ -68,6 +71,7 @@ fn correct_setting(
         return None;
     }
 
+    // Suggest the current name of the setting: `replica-read-only` for `slave-read-only`.
     let name = name.replace("slave", "replica");
     let expected = expected_value(comparison, Some(actual))?;
     let value = setting_value(&name, &actual.value.text, expected)?;
@@ -96,12 +100,15 @@ fn is_below(actual: &SelectedValue, bound: &ExpectedValue) -> bool {
     bound.compare(&actual.value.text, actual.meaning.unit, actual.units) == Ok(Ordering::Less)
 }
 
-/// Spells the wanted value for `redis.conf`. Returns `None` unless Redis is known to accept it.
+/// Spells the expected value for `redis.conf`. Returns `None` unless Redis is known to accept it.
+/// `current` is the setting's present value, which shows whether the setting is a number or a
+/// choice.
 fn setting_value(name: &str, current: &str, expected: &ExpectedValue) -> Option<String> {
     let meaning = ValueMeaning::for_setting(name);
     if current.parse::<i64>().is_ok() {
         let number = expected.format_for_unit(meaning.unit, SuffixConvention::Redis)?;
         // Zero or a negative number is valid only if it has a special meaning for this setting.
+        // `timeout 0` turns the timeout off, but Redis would refuse `databases 0`.
         let is_special = meaning.special_numbers.iter().any(|(special, _)| *special == number);
         let is_positive = !number.starts_with(['0', '-']);
         return (is_special || is_positive).then_some(number);
@@ -121,8 +128,8 @@ fn setting_value(name: &str, current: &str, expected: &ExpectedValue) -> Option<
     is_valid.then(|| text.clone())
 }
 
-/// Converts the wanted value to JSON of the type that the field has. Returns `None` if that is not
-/// possible.
+/// Converts the expected value to JSON of the type that the field has. Returns `None` if that is
+/// not possible.
 fn field_value(object: &Object, pointer: &str, expected: &ExpectedValue) -> Option<Json> {
     let field_name = pointer.rsplit('/').next()?;
     let unit = ValueMeaning::for_resource(field_name).unit;
@@ -133,18 +140,21 @@ fn field_value(object: &Object, pointer: &str, expected: &ExpectedValue) -> Opti
         expected.text.clone()
     };
 
+    // The `value` of an environment variable is a string even if it reads `6379` or `true`.
     let must_be_string =
         pointer.ends_with("/value") || STRING_MAPS.iter().any(|map| pointer.contains(map));
-    let parsed = if must_be_string { None } else { serde_json::from_str::<Json>(&text).ok() };
-    let is_plain_word = parsed.is_none() && !text.contains([' ', ',']);
+    let as_json = if must_be_string { None } else { serde_json::from_str::<Json>(&text).ok() };
+    let is_plain_word = as_json.is_none() && !text.contains([' ', ',']);
 
     match object.at(pointer) {
+        // A check may compare a list of one item with a plain word, as in `is "ReadWriteOnce"` for
+        // `accessModes`. The edit must keep the field a list.
         Some(Json::Array(items)) if items.len() == 1 && is_plain_word => Some(vec![text].into()),
-        Some(Json::Array(_)) => parsed.filter(Json::is_array),
-        Some(Json::Object(_)) => parsed.filter(Json::is_object),
-        Some(Json::Bool(_)) => parsed.filter(Json::is_boolean),
+        Some(Json::Array(_)) => as_json.filter(Json::is_array),
+        Some(Json::Object(_)) => as_json.filter(Json::is_object),
+        Some(Json::Bool(_)) => as_json.filter(Json::is_boolean),
         Some(Json::String(_)) if !expected.is_number => Some(text.into()),
-        _ => Some(parsed.unwrap_or_else(|| text.into())),
+        _ => Some(as_json.unwrap_or_else(|| text.into())),
     }
 }
 

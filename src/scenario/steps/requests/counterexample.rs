@@ -17,9 +17,12 @@ use crate::{
         mutants::{change::configure, sentinels::configure_sentinels},
         spec::Property,
     },
-    scenario::steps::words::{
-        Addressee, AnswerPart, CheckComparison, CheckSubject, Reading, StepCheck, StepCommand,
-        unescaped,
+    scenario::steps::{
+        StepResult,
+        words::{
+            Addressee, AnswerPart, CheckComparison, CheckSubject, Reading, StepCheck, StepCommand,
+            unescaped,
+        },
     },
 };
 use cucumber::gherkin::Step;
@@ -48,7 +51,8 @@ impl Counterexample {
     /// Returns the counterexample to a step, or `None` if the step checks no setting and no field.
     /// `request` is the last earlier step that sent a request.
     pub(crate) fn for_step(step: &Step, request: Option<&Step>) -> Option<Self> {
-        // Some steps are short for a general check, which then takes their place.
+        // Some steps imply a general check, which then takes their place. For example, a step that
+        // compares `maxmemory` with the memory limit implies that `maxmemory` is present.
         let text = Property::implied_by(step).unwrap_or_else(|| step.value.clone());
         let mut check = StepCheck::from_step_text(&text)?;
 
@@ -67,6 +71,7 @@ impl Counterexample {
             CheckSubject::Reading(Reading::Container) => None,
             _ => return None,
         };
+        // A step gives a field as a JSON pointer, such as `/image`, or as a bare name.
         let pointer = match check.compared_part() {
             AnswerPart::Field(name) if name.is_empty() || name.starts_with('/') => name,
             AnswerPart::Field(name) => pointer::join("", &name),
@@ -77,15 +82,14 @@ impl Counterexample {
 
     /// Picks the first candidate value of the setting for which the check fails.
     fn for_setting(name: String, addressee: &Addressee, check: &StepCheck) -> Option<Self> {
-        let origin = AnswerSource {
+        let source = AnswerSource {
             title: name.clone(),
             place: None,
             kind: AnswerKind::Setting(name.clone()),
         };
-        let value =
-            wrong_values::for_setting(&name, &check.comparison).into_iter().find(|value| {
-                holds(check, origin.setting_answer(Some(value.as_str()))) == Some(false)
-            })?;
+        let value = wrong_values::for_setting(&name, &check.comparison)
+            .into_iter()
+            .find(|value| is_violated(check, source.setting_answer(Some(value.as_str()))))?;
 
         let is_of_sentinel = *addressee == Addressee::EachSentinel;
         Some(Self(ManifestChange::Setting { name, value, is_of_sentinel }))
@@ -106,8 +110,8 @@ impl Counterexample {
         }
     }
 
-    /// Returns the name of the setting or of the whole object, or else the last part of the field's
-    /// pointer that is not an index.
+    /// Returns one word for what is changed: the name of the setting, of the whole object, or of
+    /// the field. An index is no name, so the field `/spec/ports/0` gives `ports`.
     pub(crate) fn short_name(&self) -> &str {
         match &self.0 {
             ManifestChange::Setting { name, .. } => name,
@@ -133,19 +137,19 @@ impl Counterexample {
     }
 
     /// Changes the manifests. Returns `false` if there was nothing to change.
-    pub(crate) fn apply(&self, set: &mut ManifestSet) -> bool {
+    pub(crate) fn apply(&self, manifests: &mut ManifestSet) -> bool {
         match &self.0 {
             ManifestChange::Setting { name, value, is_of_sentinel: true } => {
-                configure_sentinels(set, name, value)
+                configure_sentinels(manifests, name, value)
             }
             ManifestChange::Setting { name, value, is_of_sentinel: false } => {
-                configure_each_redis(set, name, value)
+                configure_each_redis(manifests, name, value)
             }
             ManifestChange::Field { object: Some(name), pointer, check } => {
-                change_object(set, name, pointer, check)
+                change_object(manifests, name, pointer, check)
             }
             ManifestChange::Field { object: None, pointer, check } => {
-                change_redis_containers(set, pointer, check)
+                change_redis_containers(manifests, pointer, check)
             }
         }
     }
@@ -158,63 +162,73 @@ fn setting_asked_by(request: &Step) -> Option<Reading> {
     Some(Reading::Setting(command.setting()?, Addressee::EachRedis))
 }
 
-fn configure_each_redis(set: &mut ManifestSet, name: &str, value: &str) -> bool {
+fn configure_each_redis(manifests: &mut ManifestSet, name: &str, value: &str) -> bool {
     let mut is_changed = false;
-    for redis in Roles::of(set).redis {
-        is_changed |= configure(set, &redis.server.id, &[(name, value)]);
+    for redis in Roles::of(manifests).redis {
+        is_changed |= configure(manifests, &redis.server.id, &[(name, value)]);
     }
     is_changed
 }
 
 /// Changes a field of the named object. If the check only asks for the object to be present, the
 /// object is deleted.
-fn change_object(set: &mut ManifestSet, name: &str, field: &str, check: &StepCheck) -> bool {
-    let Some(index) = set.objects.iter().position(|object| object.is_called(name)) else {
+fn change_object(
+    manifests: &mut ManifestSet,
+    name: &str,
+    field_pointer: &str,
+    check: &StepCheck,
+) -> bool {
+    let Some(index) = manifests.objects.iter().position(|object| object.is_called(name)) else {
         return false;
     };
-    if field.is_empty() && check.comparison == CheckComparison::Present {
-        set.objects.remove(index);
+    if field_pointer.is_empty() && check.comparison == CheckComparison::Present {
+        manifests.objects.remove(index);
         return true;
     }
-    change_field(&mut set.objects[index], field, check)
+    change_field(&mut manifests.objects[index], field_pointer, check)
 }
 
 /// Changes a field in each Redis container. `field` is a pointer within the container.
-fn change_redis_containers(set: &mut ManifestSet, field: &str, check: &StepCheck) -> bool {
+fn change_redis_containers(
+    manifests: &mut ManifestSet,
+    field_pointer: &str,
+    check: &StepCheck,
+) -> bool {
     let mut is_changed = false;
-    for redis in Roles::of(set).redis {
+    for redis in Roles::of(manifests).redis {
         let id = &redis.server.id;
-        let Some(workload) = set.objects.iter_mut().find(|object| object.key() == id.workload)
+        let Some(workload) =
+            manifests.objects.iter_mut().find(|object| object.key() == id.workload)
         else {
             continue;
         };
 
         let mut check = check.clone();
         check.prefix_pointer(&id.pointer);
-        is_changed |= change_field(workload, &format!("{}{field}", id.pointer), &check);
+        is_changed |= change_field(workload, &format!("{}{field_pointer}", id.pointer), &check);
     }
     is_changed
 }
 
 /// Changes or removes the field so that the check fails. Returns whether it found such a change.
-fn change_field(object: &mut Object, field: &str, check: &StepCheck) -> bool {
-    // A check that fails without the change would prove nothing.
-    if holds(check, answer_for_object(object)) != Some(true) {
+fn change_field(object: &mut Object, field_pointer: &str, check: &StepCheck) -> bool {
+    // The check must pass before the change. Otherwise its failure afterwards would prove nothing.
+    if !passes(check, answer_for_object(object)) {
         return false;
     }
 
-    let name = field.rsplit('/').next().unwrap_or_default();
-    let current = pointer::get(&object.json, field);
+    let name = field_pointer.rsplit('/').next().unwrap_or_default();
+    let current = pointer::get(&object.json, field_pointer);
     let candidates = wrong_values::for_field(name, current, &check.comparison);
     for candidate in candidates {
         let mut changed = object.clone();
         let is_changed = match candidate {
-            Some(value) => pointer::set(&mut changed.json, field, value),
-            None => pointer::remove(&mut changed.json, field).is_some(),
+            Some(value) => pointer::set(&mut changed.json, field_pointer, value),
+            None => pointer::remove(&mut changed.json, field_pointer).is_some(),
         };
 
         let is_valid = is_changed && can_replace(&changed, object);
-        if is_valid && holds(check, answer_for_object(&changed)) == Some(false) {
+        if is_valid && is_violated(check, answer_for_object(&changed)) {
             *object = changed;
             return true;
         }
@@ -227,17 +241,23 @@ fn can_replace(changed: &Object, original: &Object) -> bool {
     let fits_schema =
         |object: &Object| schema::check(object.api_version(), object.kind(), &object.json).is_ok();
     let is_same = changed.kind() == original.kind() && changed.name() == original.name();
+    // If the original does not fit its schema, the changed object need not fit it either.
     is_same && (fits_schema(changed) || !fits_schema(original))
 }
 
-/// Whether the check passes for this answer. Returns `None` if it is inconclusive.
-fn holds(check: &StepCheck, answer: RequestAnswer) -> Option<bool> {
+fn passes(check: &StepCheck, answer: RequestAnswer) -> bool {
+    judge_answer(check, answer).is_ok()
+}
+
+/// Whether the check finds this answer wrong. A check that cannot decide neither passes nor is
+/// violated.
+fn is_violated(check: &StepCheck, answer: RequestAnswer) -> bool {
+    judge_answer(check, answer).is_err_and(|failure| failure.is_violation())
+}
+
+fn judge_answer(check: &StepCheck, answer: RequestAnswer) -> StepResult<String> {
     let answers_per_round = 1;
-    match judge(check, &mut [answer], answers_per_round, &Redactor::default()) {
-        Ok(_) => Some(true),
-        Err(failure) if failure.is_violation() => Some(false),
-        Err(_) => None,
-    }
+    judge(check, &mut [answer], answers_per_round, &Redactor::default())
 }
 
 #[cfg(test)]

@@ -1,8 +1,14 @@
 //! Finds the field that a Gherkin check names in a list or a map, by JSON pointer or by name.
 //!
-//! A failed search does not always prove that the field is absent: the step may have mistyped it.
-//! So a search that finds nothing returns a [`Truth`] for "the field is present". `No` means that
-//! it is really absent. `Vacuous` and `Unknown` carry the reason to doubt the search.
+//! A failed search does not always prove that the field is absent. For example,
+//! `the field "/user/nmae" of the answer is absent` must not pass. So a failed search is judged,
+//! and the result is a [`Truth`] that answers the question "is the field present?":
+//!
+//! * `No`: the field is really absent.
+//! * `Vacuous`: the field is not there, but the step has probably mistyped it.
+//! * `Unknown`: the step names the field in a way that cannot be decided.
+//!
+//! The last two carry advice on how to correct the step.
 
 use super::{
     spelling::is_alike,
@@ -11,12 +17,15 @@ use super::{
 };
 use crate::manifest::pointer::unescape;
 
+/// The advice for a pointer that goes wrong before its last token.
 const PARENTS_MISSING: &str =
     "its parents are missing too; correct the pointer, or check the first part that is missing";
 
 /// The value at a pointer, with the name that it has in its map.
 pub(super) struct FoundField {
     pub(super) value: TypedValue,
+    /// The name of the innermost field on the way to the value: `ports` for `/spec/ports/0`. It is
+    /// `None` if the pointer has only indexes of lists.
     pub(super) name: Option<String>,
 }
 
@@ -24,19 +33,23 @@ pub(super) struct FoundField {
 pub(super) struct DeadEnd {
     /// The last value along the pointer that exists.
     parent: TypedValue,
-    /// The rest of the pointer. It has at least one token.
+    /// The tokens of the pointer that lead nowhere. For `/a/b/c` in `{"a": {}}`, they are `b` and
+    /// `c`. There is at least one.
     missing: Vec<String>,
 }
 
-/// Follows a JSON pointer. `is_reply` says that `root` is a reply of Redis, in which a map can also
-/// be indexed as a flat list of names and values.
+/// Follows a JSON pointer.
+///
+/// If `root` is a reply of Redis, a map can also be indexed as `redis-cli` prints it: as a flat
+/// list of names and values. For example, `/1` is the value of the first field in a reply to
+/// `HGETALL`.
 pub(super) fn at_pointer(
     root: &TypedValue,
     pointer: &str,
-    is_reply: bool,
+    is_redis_reply: bool,
 ) -> Result<FoundField, DeadEnd> {
     let tokens: Vec<String> = pointer.split('/').skip(1).map(unescape).collect();
-    descend(root, None, &tokens, is_reply)
+    descend(root, None, &tokens, is_redis_reply)
 }
 
 /// Follows the tokens of a pointer from `value`, which has this `name` in its own map.
@@ -44,35 +57,37 @@ fn descend(
     value: &TypedValue,
     name: Option<&str>,
     tokens: &[String],
-    is_reply: bool,
+    is_redis_reply: bool,
 ) -> Result<FoundField, DeadEnd> {
     let [token, rest @ ..] = tokens else {
         return Ok(FoundField { value: value.clone(), name: name.map(Into::into) });
     };
-    // The pointer continues within a text that holds JSON.
+    // The pointer continues within a text that holds JSON: `/n` finds 2 in the string `{"n": 2}`.
     if let Some(inner) = value.embedded_json() {
-        let is_inner_reply = false;
-        return descend(&inner, name, tokens, is_inner_reply);
+        let is_inner_redis_reply = false;
+        return descend(&inner, name, tokens, is_inner_redis_reply);
     }
 
     match (&value.shape, token.parse::<usize>()) {
         (Shape::List(items) | Shape::Set(items), Ok(index)) => {
             if let Some(item) = items.get(index) {
-                return descend(item, name, rest, is_reply);
+                return descend(item, name, rest, is_redis_reply);
             }
         }
         // In the flat list, names have even indexes and values have odd ones.
-        (Shape::Map(fields), Ok(index)) if is_reply && index / 2 < fields.len() => {
+        (Shape::Map(fields), Ok(index)) if is_redis_reply && index / 2 < fields.len() => {
             let (field_name, field_value) = &fields[index / 2];
             return if index.is_multiple_of(2) {
-                descend(&TypedValue::text(field_name), Some(""), rest, is_reply)
+                // This item is itself a name. It gets an empty one, so that it does not take on the
+                // unit that a field's name may imply.
+                descend(&TypedValue::text(field_name), Some(""), rest, is_redis_reply)
             } else {
-                descend(field_value, Some(field_name), rest, is_reply)
+                descend(field_value, Some(field_name), rest, is_redis_reply)
             };
         }
         _ => {
             if let Some(field_value) = value.get(token) {
-                return descend(field_value, Some(token), rest, is_reply);
+                return descend(field_value, Some(token), rest, is_redis_reply);
             }
         }
     }
@@ -81,8 +96,7 @@ fn descend(
 
 impl DeadEnd {
     /// Returns [`Truth::No`] if the field is really absent, or else the reason to doubt the
-    /// pointer. `is_in_schema` says that the object's schema has this pointer, so it is not
-    /// mistyped.
+    /// pointer. `is_in_schema` says that Kubernetes defines such a field for the object.
     pub(super) fn presence(&self, is_in_schema: bool) -> Truth {
         let first_missing = &self.missing[0];
         let missing_count = self.missing.len();
@@ -98,6 +112,7 @@ impl DeadEnd {
                 ))
             }
             Shape::List(_) | Shape::Set(_) if missing_count > 1 => Truth::vacuous(PARENTS_MISSING),
+            // The rest of the pointer is one name with a slash, such as `app.kubernetes.io/name`.
             Shape::Map(_) if self.parent.get(&self.missing.join("/")).is_some() => {
                 Truth::unknown("write a / within a name as ~1")
             }
@@ -110,9 +125,10 @@ impl DeadEnd {
         let first_missing = &self.missing[0];
         let missing_count = self.missing.len();
 
-        // A schema accepts any name for a label, a resource or a key of a ConfigMap, so it does not
-        // rule out a misspelling.
-        if has_similar_field(&self.parent, first_missing) && (missing_count == 1 || is_in_schema) {
+        // A similar name counts even if the schema accepts the pointer. A schema accepts any name
+        // for a label, a resource or a key of a ConfigMap, such as `/limits/memroy`.
+        let is_last_token = missing_count == 1;
+        if has_similar_field(&self.parent, first_missing) && (is_last_token || is_in_schema) {
             return Truth::vacuous(format!(
                 "it has {first_missing} in another spelling; correct the name"
             ));
@@ -121,6 +137,8 @@ impl DeadEnd {
             return Truth::No;
         }
 
+        // One missing parent is plausible: `/error/code` is absent if there is no `error`. But the
+        // pointer is probably wrong if a `code` exists elsewhere, or if more parents are missing.
         let exists_elsewhere =
             missing_count == 2 && has_similar_field_at_any_depth(&self.parent, &self.missing[1]);
         if missing_count > 2 || exists_elsewhere {
@@ -139,6 +157,7 @@ pub(super) fn named(root: &TypedValue, name: &str) -> Result<Vec<TypedValue>, Tr
         return Ok(values);
     }
 
+    // No field has this very name, so try it as a path: `$.a.b[0]` has the parts `a`, `b` and `0`.
     let path: Vec<String> = name
         .trim_start_matches('$')
         .split(['.', '[', ']', '/'])
@@ -147,8 +166,8 @@ pub(super) fn named(root: &TypedValue, name: &str) -> Result<Vec<TypedValue>, Tr
         .collect();
     let last_part = path.last().map_or(name, String::as_str);
     let is_path = last_part != name;
-    let is_reply = false;
-    if is_path && let Ok(field) = descend(root, None, &path, is_reply) {
+    let is_redis_reply = false;
+    if is_path && let Ok(field) = descend(root, None, &path, is_redis_reply) {
         return Ok(vec![field.value]);
     }
 
@@ -177,8 +196,10 @@ fn presence_of_name(root: &TypedValue, name: &str, last_part: &str) -> Truth {
     Truth::No
 }
 
-/// Returns the field of a map, or that of each entry of a list. If only some entries have the
-/// field, the result ends with a nil for the others.
+/// Returns the field of a map, or that of each entry of a list.
+///
+/// If only some entries have the field, one nil is added to stand for the others. Without it, a
+/// check of that field would pass although some entries lack it.
 fn values_named(value: &TypedValue, name: &str) -> Vec<TypedValue> {
     if let Some(inner) = value.embedded_json() {
         return values_named(&inner, name);

@@ -1,9 +1,12 @@
 //! Finds the mistakes in Gherkin steps that their text alone shows, such as a check that follows no
 //! request.
 //!
+//! A *request* is a step such as `When "GET a" is sent to the master`. A *check* is a step that
+//! compares its answer, such as `Then the answer is "1"`. A [`Property`] says what a step does,
+//! such as sending a request, whatever its wording is.
+//!
 //! A real run and a dry run both use these functions, so they refuse the same steps. A refused step
-//! is "broken": it says nothing about the deployment. A [`Property`] says what a step does, such as
-//! sending a request, whatever its wording is.
+//! is "broken": it says nothing about the deployment.
 
 use super::placeholders;
 use crate::{
@@ -42,14 +45,19 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> StepResult {
     }
 }
 
-/// A step that uses answers must follow a request that gives such answers.
+/// Fails unless the step that uses answers follows a request that gives such answers. Other checks
+/// may stand between the two.
 fn validate_check(earlier: &[gherkin::Step], selection: AnswerSelection) -> StepResult {
-    let last_action =
-        earlier.iter().rfind(|step| step.ty != StepType::Then && checked_answers(step).is_none());
+    let last_action = earlier.iter().rfind(|step| is_action(step));
     let Some(request) = last_action.filter(|step| Property::SendsRequest.applies_to(step)) else {
         return Err(no_answer(last_action));
     };
     require_order(selection, &repetition(request)?)
+}
+
+/// Whether the step is a `Given` or a `When` that does something other than use answers.
+fn is_action(step: &gherkin::Step) -> bool {
+    step.ty != StepType::Then && checked_answers(step).is_none()
 }
 
 /// Checks the Redis command `line`, which the step with this index sends.
@@ -65,12 +73,13 @@ fn validate_redis_command(steps: &[gherkin::Step], index: usize, line: &str) -> 
         steps[..index].iter().any(|step| Property::SendsRedisCommand.applies_to(step));
 
     match command.scope() {
-        // Each command gets a new connection, so one that only changes its connection is useless
-        // unless its answer is checked.
+        // Each command gets a new connection. So a command such as `CLIENT SETNAME`, which only
+        // changes its connection, is useless unless its answer is checked.
         Some(CommandScope::Connection) if next_check.is_none() => {
             Err(Failure::broken(command.connection_state_error()))
         }
-        // A command such as `WAIT` is about an earlier write.
+        // `WAIT` needs an earlier write to wait for. The exception is a step that only asks whether
+        // Redis accepts the command, as `Then the answer is an error` does.
         Some(CommandScope::LastWrite) if !may_have_written && !checks_status => {
             Err(no_write_before(&command))
         }
@@ -84,14 +93,18 @@ fn validate_http_request(steps: &[gherkin::Step], step: &gherkin::Step) -> StepR
     let [method, path, ..] = arguments[..] else { return Ok(()) };
     require_method(method)?;
 
-    // A kept value may be the whole path.
-    if path.starts_with("${") && steps.iter().any(|step| Property::KeepsAnswer.applies_to(step)) {
+    // After `the answer is kept as "link"`, the path may be just `${link}`. Whether that begins
+    // with a slash is not known until the scenario runs.
+    let keeps_values = steps.iter().any(|other| Property::KeepsAnswer.applies_to(other));
+    if path.starts_with("${") && keeps_values {
         return Ok(());
     }
     require_path(&unescaped(path))
 }
 
-/// Returns which answers the step checks or keeps, or `None` if it uses no answers.
+/// Returns which answers the step checks, or keeps under a name for later steps. Returns `None` if
+/// it uses no answers. That includes a check that reads its subject itself, such as a setting or a
+/// log.
 fn checked_answers(step: &gherkin::Step) -> Option<AnswerSelection> {
     if Property::KeepsAnswer.applies_to(step) {
         return Some(AnswerSelection::Each);

@@ -1,13 +1,19 @@
 //! Compares the answers to a request with a check, a Gherkin step such as
 //! `Then each answer is "OK"`. It sends no requests.
 //!
-//! Each answer is first judged alone, which gives a [`Truth`]. Then either all answers must fit, or
-//! as many as the step says, as in "at least 2 of the answers".
+//! Each answer is first judged alone, which gives a [`Truth`]. An answer *fits* if that is `Yes`.
+//! Then either all answers must fit, or as many as the step says, as in
+//! `at least 2 of the answers`.
 //!
-//! `Truth` has more cases than yes and no, so that a negated check cannot pass by accident.
-//! `Neither` fails both the check and its negation. `Vacuous` is a "no" that could hardly have been
-//! a "yes", so its negation proves nothing. `Unknown` makes the step "broken", that is,
-//! inconclusive, whereas a "violated" step shows that the deployment is wrong.
+//! `Truth` has three more cases than `Yes` and `No`, so that a negated check cannot pass by
+//! accident:
+//!
+//! * `Neither` fails both the check and its negation, as when only some items of a list match.
+//! * `Vacuous` is a "no" that could hardly have been a "yes", as for a search in an empty log. Its
+//!   negation proves nothing.
+//! * `Unknown` means that the comparison cannot be decided.
+//!
+//! A "violated" failure shows that the deployment is wrong. A "broken" one is inconclusive.
 
 use super::{
     answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
@@ -40,9 +46,12 @@ const LIST_COMMANDS: &str = "ACL|LIST ACL|LOG ACL|USERS CLIENT|LIST HGETALL HKEY
                              ZRANGEBYSCORE ZREVRANGE ZSCAN";
 
 /// Fails unless the answers that the check selects fit it. Otherwise returns a summary of them.
-/// `answers_per_round` is the number of answers to one repetition of the request.
 ///
-/// Answers with a status that the check asks for are marked as expected, for later checks.
+/// `answers_per_round` is the number of answers to one repetition of the request. If a command goes
+/// to two replicas five times, it is 2, and `the first answer` means the first two answers.
+///
+/// A check of the status also marks the answers that fit it as expected. After
+/// `the answer has status 429`, a later step can thus check the body of that error.
 pub(super) fn judge(
     check: &StepCheck,
     answers: &mut [RequestAnswer],
@@ -59,6 +68,7 @@ pub(super) fn judge(
         AnswerSelection::First => &mut answers[..answers_per_round.min(total)],
         AnswerSelection::Last => &mut answers[total.saturating_sub(answers_per_round)..],
         AnswerSelection::Each | AnswerSelection::Count(..) => answers,
+        // The number takes the place of the answers, as a single answer of its own.
         AnswerSelection::Number => &mut [count_successes(answers, check)?][..],
     };
 
@@ -81,9 +91,10 @@ pub(super) fn judge(
     Ok(check_summary::summary(check, values, redactor))
 }
 
-/// Builds the answer that "the number of answers" compares.
+/// Builds the answer that `the number of answers` compares. Only successful answers are counted.
 fn count_successes(answers: &[RequestAnswer], check: &StepCheck) -> StepResult<RequestAnswer> {
     let successes = answers.iter().filter(|answer| answer.status.is_success()).count();
+    // `is at most 5` would pass if all requests had failed, and so would prove nothing.
     let zero_would_pass =
         matches!(check.comparison, CheckComparison::Range(None, _) | CheckComparison::IsNot(_));
     if successes == 0 && zero_would_pass {
@@ -91,7 +102,8 @@ fn count_successes(answers: &[RequestAnswer], check: &StepCheck) -> StepResult<R
             "no answer is a success, so nothing was counted; if that is intended, write: is 0",
         ));
     }
-    if matches!(answers, [only] if only.source.kind.is_command(LIST_COMMANDS)) {
+    let is_one_list = matches!(answers, [only] if only.source.kind.is_command(LIST_COMMANDS));
+    if is_one_list {
         return Err(Failure::broken(
             "this list is one answer; to count its items, write: the length of the answer",
         ));
@@ -108,6 +120,8 @@ fn require_all(check: &StepCheck, judged: &[JudgedAnswer<'_>], redactor: &Redact
         .iter()
         .filter(|entry| entry.truth != Truth::Yes)
         .partition(|entry| entry.is_unknown());
+
+    // The answers that certainly do not fit are listed before those that cannot be decided.
     let mut failures: Vec<Failure> = unfit
         .iter()
         .chain(&unknown)
@@ -139,47 +153,54 @@ fn require_count(
         )));
     }
 
-    let fitting = judged.iter().filter(|entry| entry.truth == Truth::Yes).count();
+    let fitting_count = judged.iter().filter(|entry| entry.truth == Truth::Yes).count();
     let unknown: Vec<_> = judged.iter().filter(|entry| entry.is_unknown()).collect();
-    // An answer that fits in part, or that could not be read, might be one too many.
-    let partial: Vec<_> = judged.iter().filter(|entry| entry.truth == Truth::Neither).collect();
+    // These are answers such as a list in which only some items match, or an unexpected error. To
+    // be safe, they count towards the maximum but not towards the minimum.
+    let partly_fitting: Vec<_> =
+        judged.iter().filter(|entry| entry.truth == Truth::Neither).collect();
 
+    // After one `KEYS *`, a step such as `2 of the answers match "a:*"` means to count the keys.
+    // But the whole list is one answer, so the step needs another wording.
     let is_one_list = matches!(judged, [only] if only.answer.value.items().is_some());
-    let seems_to_count_items = max_count > 0 && (min_count > 1 || !partial.is_empty());
+    let seems_to_count_items = max_count > 0 && (min_count > 1 || !partly_fitting.is_empty());
     if is_one_list && seems_to_count_items {
         return Err(Failure::broken(
             "this list is one answer; write: the answer contains, or: the length of the answer",
         ));
     }
 
-    // The count is wrong, whatever the unknown answers are.
-    let are_too_few = fitting + unknown.len() < min_count;
-    let are_too_many = fitting + partial.len() > max_count;
+    // First, fail if the count is wrong however the unknown answers would be decided.
+    let are_too_few = fitting_count + unknown.len() < min_count;
+    let are_too_many = fitting_count + partly_fitting.len() > max_count;
     if are_too_few || are_too_many {
-        let mut offenders = partial;
+        let mut offenders = partly_fitting;
         if are_too_few {
             offenders.extend(judged.iter().filter(|entry| entry.is_mismatch()));
         }
 
         let mut failures =
-            vec![wrong_count(check, fitting, total, &describe_range(min_count, max_count))];
+            vec![wrong_count(check, fitting_count, total, &describe_range(min_count, max_count))];
         for entry in offenders.iter().take(MAX_LISTED) {
             failures.push(entry.failure(check, redactor));
         }
         return Failure::all(failures);
     }
 
-    let may_be_too_few = fitting < min_count;
-    let may_be_too_many = fitting + partial.len() + unknown.len() > max_count;
+    // Next, the check is inconclusive if its result depends on the unknown answers.
+    let may_be_too_few = fitting_count < min_count;
+    let may_be_too_many = fitting_count + partly_fitting.len() + unknown.len() > max_count;
     if let Some(first_unknown) = unknown.first()
         && (may_be_too_few || may_be_too_many)
     {
         return Err(first_unknown.failure(check, redactor));
     }
 
-    if fitting == 0 { require_could_have_fit(check, judged, redactor) } else { Ok(()) }
+    if fitting_count == 0 { require_could_have_fit(check, judged, redactor) } else { Ok(()) }
 }
 
+/// Describes the allowed number of answers. A step gives only a minimum, only a maximum or an exact
+/// number. Without a maximum, `max_count` is `usize::MAX`.
 fn describe_range(min_count: usize, max_count: usize) -> String {
     match (min_count, max_count) {
         (_, usize::MAX) => format!("at least {min_count}"),
@@ -192,13 +213,16 @@ fn wrong_count(check: &StepCheck, fitting: usize, total: usize, range: &str) -> 
     let condition = describe_expected(check);
     Failure::violated(format!("{fitting} of {total} answers fit, and {range} should: {condition}"))
         .titled(&format!("{fitting} of {total} answers fit, expected {range}"))
-        // The longer title replaces the shorter one only if it is not too long.
+        // `titled` ignores a title that is too long. The short one above then stays.
         .titled(&format!("{fitting} of {total} answers are {condition}, expected {range}"))
 }
 
-/// Fails as inconclusive if an answer could hardly have fit. It is called when no answer fits,
-/// which would otherwise pass any upper limit on their number. If some answers have the checked
-/// part, only these are considered.
+/// Fails as inconclusive if the check passed only because nothing could have fit. It is called when
+/// no answer fits.
+///
+/// For example, `the field "rol" of none of the answers is "slave"` holds only because the name is
+/// mistyped. But if any answer has the field, the name is right, and the answers without it are
+/// ignored.
 fn require_could_have_fit(
     check: &StepCheck,
     judged: &[JudgedAnswer<'_>],
@@ -227,11 +251,13 @@ struct JudgedAnswer<'a> {
 
 impl<'a> JudgedAnswer<'a> {
     fn new(check: &StepCheck, answer: &'a RequestAnswer) -> Self {
-        // An error that the status does not show makes the answer inconclusive. But a command that
-        // has failed openly is not a success, whatever else it hides.
-        let fails_anyway = check.comparison == CheckComparison::Success
-            && answer.status.is_error()
-            && !matches!(check.subject, CheckSubject::Answers(AnswerSelection::Count(..)));
+        // A shell command can hide an error, as a pipeline does whose first part fails. That makes
+        // the answer inconclusive. The exception is a command that had to be a success and whose
+        // status is an error too: the check fails, whatever else the command hides.
+        let counts_answers =
+            matches!(check.subject, CheckSubject::Answers(AnswerSelection::Count(..)));
+        let must_be_success = check.comparison == CheckComparison::Success && !counts_answers;
+        let fails_anyway = must_be_success && answer.status.is_error();
         if !fails_anyway && let Some(error) = &answer.hidden_error {
             return Self::without_value(answer, Truth::unknown(error));
         }
@@ -239,14 +265,16 @@ impl<'a> JudgedAnswer<'a> {
             return Self::without_value(answer, compare_status(check, answer));
         }
 
-        // A negated comparison is judged in its positive form, and the result is turned round.
+        // `is not` is judged as `is`, and the result is negated below. Only a negated comparison
+        // has such a positive form.
         let positive = check.comparison.positive_form();
         let is_negated = positive.is_some();
         let comparison = positive.as_ref().unwrap_or(&check.comparison);
-        let PartVerdict { truth, compared_value: actual } =
+        let PartVerdict { truth, compared_value } =
             compare_part(comparison, is_negated, &check.compared_part(), answer);
 
-        // A step may quote the error that `redis-cli` prints, since the exit code does not show it.
+        // `redis-cli` exits with 0 after an error of Redis, so a step may test for the error by its
+        // text, as in `the answer contains "NOAUTH"`. The step then expects that error.
         let compares_text = matches!(
             check.comparison,
             CheckComparison::Contains(_) | CheckComparison::Is(_) | CheckComparison::Matches(_)
@@ -256,8 +284,9 @@ impl<'a> JudgedAnswer<'a> {
 
         if answer.status.is_success() || answer.is_expected_error || is_quoted_error {
             let truth = if is_negated { truth.negated() } else { truth };
-            return Self { answer, truth, compared_value: actual, is_unexpected_error: false };
+            return Self { answer, truth, compared_value, is_unexpected_error: false };
         }
+        // The answer is an error that no step expected. It fits neither the check nor its negation.
         let truth = syntax_error(answer).unwrap_or(Truth::Neither);
         Self { answer, truth, compared_value: None, is_unexpected_error: true }
     }
@@ -274,7 +303,8 @@ impl<'a> JudgedAnswer<'a> {
         matches!(self.truth, Truth::No | Truth::Vacuous(_))
     }
 
-    /// Whether the value has the text of a `contains`, even if only within a longer word or number.
+    /// Whether the check is a `contains` whose text occurs in the value. If such a check fails, the
+    /// text is only a part of a longer word or number, as `10` is of `100`.
     fn has_substring(&self, check: &StepCheck) -> bool {
         match (&check.comparison, &self.compared_value) {
             (CheckComparison::Contains(text), Some(actual)) => actual.value.text.contains(text),
@@ -291,6 +321,8 @@ impl<'a> JudgedAnswer<'a> {
         if let Some(meaning) = actual.meaning.explain_special(&actual.value.text) {
             return format!("{description} ({meaning})");
         }
+        // A unit is assumed if a bare number is compared with a time or a size, such as
+        // `2 minutes`.
         match assumed_unit(&check.comparison, actual) {
             Some(_) if self.truth == Truth::Neither => {
                 format!("{description} (a negative time or size is in no range)")
@@ -314,6 +346,7 @@ impl<'a> JudgedAnswer<'a> {
             matches!(check.subject, CheckSubject::Answers(AnswerSelection::Count(0, _)));
         let expected = match &self.truth {
             Truth::Unknown(reason) => return self.inconclusive(reason, check, redactor),
+            // A check of the status gives `Neither` only if no answer came.
             Truth::Neither if check.comparison.is_about_status() => "an answer".into(),
             Truth::Neither if has_upper_limit_only => "that no part of it fits".into(),
             _ if self.has_substring(check) => format!(
@@ -342,7 +375,8 @@ fn syntax_error(answer: &RequestAnswer) -> Option<Truth> {
 fn compare_status(check: &StepCheck, answer: &RequestAnswer) -> Truth {
     let status = answer.status;
     if status.is_unanswered() {
-        // "No answer is an error" proves nothing if no answer came.
+        // `none of the answers has status 500` must not pass because the requests timed out, unless
+        // a step has said that it expects this.
         if !answer.is_expected_error && check.forbids_a_status() {
             return Truth::Neither;
         }
@@ -352,13 +386,17 @@ fn compare_status(check: &StepCheck, answer: &RequestAnswer) -> Truth {
     match &check.comparison {
         CheckComparison::NoAnswer => Truth::No,
         CheckComparison::Status(expected) => compare_code(status, *expected),
+        // The step says just `is an error`, and the command failed because of what its key holds,
+        // as `INCR` does on a text. No further proof is needed.
         CheckComparison::Error(text) if text.is_empty() && is_about_content(answer) => Truth::Yes,
         CheckComparison::Error(text) if status.is_error() => {
             compare_error_text(text, check, answer)
         }
         CheckComparison::Success if status.is_success() => {
+            // Redis can decline a command without an error, as when `SETNX` replies 0.
             let command = answer.source.kind.command();
-            command.is_none_or(|command| !command.is_declined_by(&answer.text)).into()
+            let was_declined = command.is_some_and(|command| command.is_declined_by(&answer.text));
+            Truth::from(!was_declined)
         }
         _ => status_mismatch(answer),
     }
@@ -376,11 +414,15 @@ fn compare_code(status: AnswerStatus, expected: usize) -> Truth {
 /// Judges whether an answer that is an error is the one with this text.
 fn compare_error_text(expected: &str, check: &StepCheck, answer: &RequestAnswer) -> Truth {
     if answer.text.contains(expected) {
-        // A vague text also matches errors that the step does not mean, such as a failed login.
+        // A step that expects an error usually wants to prove that Redis refuses the command. A
+        // vague text also matches errors that do not prove this, such as a failed login. For a
+        // command that no Redis has, any text is vague, because the name is probably mistyped.
         let is_vague = ["", "ERR"].contains(&expected.trim())
             || answer.status == AnswerStatus::Error(ErrorOrigin::Name);
+        // For a step such as `none of the answers is an error`, every kind of error counts.
+        let expects_error = !check.forbids_a_status();
         return match answer.status.doubt_about_refusal() {
-            Some(doubt) if is_vague && !check.forbids_a_status() => Truth::unknown(doubt),
+            Some(doubt) if is_vague && expects_error => Truth::unknown(doubt),
             _ => Truth::Yes,
         };
     }
@@ -391,8 +433,10 @@ fn compare_error_text(expected: &str, check: &StepCheck, answer: &RequestAnswer)
     status_mismatch(answer)
 }
 
-/// Returns the result for an answer with another status than the expected one. It is a plain "no"
-/// unless the error is one that does not prove a refusal.
+/// Returns the result for an answer with another status than the expected one.
+///
+/// That is usually a plain `No`. But an error such as a failed login does not show how Redis treats
+/// the command itself, so the result is then `Vacuous`.
 fn status_mismatch(answer: &RequestAnswer) -> Truth {
     if let Some(unknown) = syntax_error(answer) {
         return unknown;
@@ -426,8 +470,9 @@ fn compare_part(
         return verdict;
     }
 
-    // In a list or in lines of text, a name means that field of each entry. In a map, or with a
-    // pointer, it means a single field.
+    // If the answer is incomplete, the missing rest could change the result. That is not so for a
+    // header, for the duration, or for a field that was found and can occur only once. A field
+    // occurs once in a map or at a pointer. In a list or in lines of text, each entry may have it.
     let is_map = matches!(answer.value.shape, Shape::Map(_));
     let is_single_field =
         matches!(part, AnswerPart::Field(name) if is_map || name.starts_with('/'));
@@ -452,7 +497,8 @@ fn compare_selected_values(
 ) -> PartVerdict {
     let values = match select(answer, part, comparison) {
         Ok(values) => values,
-        // A mistyped name must not pass.
+        // The part does not exist. With a plain `No`, a step with a typo would pass, such as
+        // `the field "rol" of the answer is not "master"`.
         Err(Truth::No) if *comparison != CheckComparison::Present => {
             let truth = Truth::vacuous("correct the name, or write: is absent");
             return PartVerdict { truth, compared_value: None };
@@ -462,11 +508,11 @@ fn compare_selected_values(
 
     let truths: Vec<Truth> =
         values.iter().map(|actual| compare(comparison, actual, answer)).collect();
-    let passing = if is_negated { Truth::No } else { Truth::Yes };
-    let decisive = truths.iter().position(|truth| *truth != passing).unwrap_or(0);
+    let passing_truth = if is_negated { Truth::No } else { Truth::Yes };
+    let first_failing = truths.iter().position(|truth| *truth != passing_truth);
     PartVerdict {
         truth: Truth::combine_all(truths),
-        compared_value: values.into_iter().nth(decisive),
+        compared_value: values.into_iter().nth(first_failing.unwrap_or(0)),
     }
 }
 
@@ -495,15 +541,18 @@ fn doubt_about_content(
     None
 }
 
-/// Returns [`Truth::Unknown`] if the step expects exactly the length of the raw reply, as
-/// `redis-cli` numbers it. Then the step may be wrong, and not the manifests.
+/// Returns [`Truth::Unknown`] if a check of the length has failed, but expects exactly the number
+/// of items that `redis-cli` prints. Then the step may be wrong, and not the manifests.
+///
+/// For example, `HGETALL` of a hash with 3 fields has the length 3 here, but `redis-cli` prints 6
+/// items. And it prints 2 items for any scan: the cursor and the page.
 fn doubt_about_length(
     comparison: &CheckComparison,
     actual: &SelectedValue,
     answer: &RequestAnswer,
 ) -> Option<Truth> {
     let is_scan = answer.source.kind.command()?.cursor_position().is_some();
-    let (expected, counted) = match (&answer.value.shape, comparison) {
+    let (expected, what_is_counted) = match (&answer.value.shape, comparison) {
         (_, CheckComparison::Is(expected)) if is_scan => {
             (expected, "what the scan found, not its cursor and page")
         }
@@ -522,7 +571,7 @@ fn doubt_about_length(
 
     let length = &actual.value.text;
     Some(Truth::unknown(format!(
-        "the length counts {counted}; if nothing is missing, write: the length of the answer is \
+        "the length counts {what_is_counted}; if nothing is missing, write: the length of the answer is \
          {length}, or count with HLEN, ZCARD or KEYS"
     )))
 }

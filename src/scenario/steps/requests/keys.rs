@@ -2,6 +2,9 @@
 //!
 //! Redis gives the same empty answer for a drained list as for a mistyped key. Only the history of
 //! the scenario can distinguish the two.
+//!
+//! The history holds *names*. A name is a key, such as `cart`, or a key with one of its fields or
+//! members, such as `cart tea`.
 
 use super::{
     answer::{AnswerKind, RequestAnswer},
@@ -17,15 +20,19 @@ use std::collections::HashSet;
 /// The keys that the scenario has seen so far.
 #[derive(Default)]
 struct KeyHistory {
-    /// The key names of each command that changed or found something.
+    /// The names that a command has changed or found.
     known: HashSet<String>,
-    /// The names among them that a command has deleted, or given an expiry.
+    /// The known names that a command has deleted, or given an expiry.
     removed: HashSet<String>,
 }
 
-/// Adds the keys of these answers to the history. Then marks each empty answer: as
-/// `is_of_unknown_key` if the scenario has never seen its key, and as `is_of_removed_key` if it
-/// has, and no fault can explain that the key is gone.
+/// Adds the keys of these answers to the history. Then it sets two flags of each empty answer,
+/// which later checks read:
+///
+/// * `is_of_unknown_key`: the command lists a key that the scenario has never seen, so the key may
+///   be mistyped.
+/// * `is_of_removed_key`: the scenario has seen the key, and its own commands, not a fault, explain
+///   that the key is gone.
 pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer]) {
     let may_have_lost_data =
         world.stage.case.scenario.steps.iter().take(world.step_index).any(may_lose_data);
@@ -40,6 +47,8 @@ pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer
     for answer in answers {
         let command = answer.source.kind.command();
         if answer.value.text.is_empty() {
+            // A command such as `LRANGE jobs 0 -1` lists a key. Its empty answer shows that the key
+            // does not exist.
             let key = command.as_ref().and_then(StepCommand::listed_key);
             answer.is_of_unknown_key = key.is_some_and(|key| !history.known.contains(&key));
         }
@@ -47,9 +56,11 @@ pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer
         if is_nil_or_empty(answer)
             && let Some(names) = command.as_ref().and_then(names_read_by)
         {
-            // "The balance is not 0" must not pass because a restart has lost the balance.
-            let is_removal_expected =
-                !may_have_lost_data || names.iter().any(|name| history.removed.contains(name));
+            // After a step such as a restart, a key counts as removed only if a command has deleted
+            // it or given it an expiry. Otherwise, a check that a balance `is not 0` would pass
+            // because the restart has lost the balance.
+            let was_removed_by_command = names.iter().any(|name| history.removed.contains(name));
+            let is_removal_expected = was_removed_by_command || !may_have_lost_data;
             let was_known = names.iter().all(|name| history.known.contains(name));
             answer.is_of_removed_key = is_removal_expected && was_known;
         }
@@ -91,7 +102,11 @@ fn deletes_or_expires(command: &StepCommand) -> bool {
             .is_one_of("DEL EXPIRE EXPIREAT GETDEL HDEL PEXPIRE PEXPIREAT PSETEX SETEX UNLINK ZREM")
 }
 
-/// Returns the arguments that may name a key. A field or a member is named `<key> <field>`.
+/// Returns the names that the command may touch.
+///
+/// `HSET cart tea 2` gives `cart tea`, `cart 2` and `cart`: values are taken for fields too.
+/// `SET a 1` gives only `a`. For a command that is not listed here, every argument is taken for a
+/// key.
 fn key_names(command: &StepCommand) -> Vec<String> {
     if let [_, key, fields @ ..] = &command.words()[..]
         && command
@@ -110,8 +125,8 @@ fn key_names(command: &StepCommand) -> Vec<String> {
     if has_one_key { arguments.take(1).collect() } else { arguments.collect() }
 }
 
-/// Returns the key whose content the command returns, with its field or member. Returns `None` if
-/// the command returns no such content.
+/// Returns the names whose content the command returns, such as `cart tea` and `cart` for
+/// `HGET cart tea`. Returns `None` for a command that returns no content, such as `EXISTS`.
 fn names_read_by(command: &StepCommand) -> Option<Vec<String>> {
     if command.is_one_of("GET GETDEL GETEX HGET JSON.GET LINDEX LPOP RPOP SPOP ZSCORE") {
         return Some(key_names(command));
@@ -124,6 +139,7 @@ fn names_read_by(command: &StepCommand) -> Option<Vec<String>> {
 fn is_nil_or_empty(answer: &RequestAnswer) -> bool {
     match (&answer.value.shape, &answer.source.kind) {
         (Shape::Nothing, _) => true,
+        // In a direct reply of Redis, an empty text is a value that the key really has.
         (Shape::Text, AnswerKind::Command(_)) => false,
         _ => answer.value.text.is_empty(),
     }
@@ -132,6 +148,7 @@ fn is_nil_or_empty(answer: &RequestAnswer) -> bool {
 /// Whether the answer shows that the command changed or found something.
 fn has_content(answer: &RequestAnswer) -> bool {
     // These are the ways in which commands answer that a key is missing, or that nothing changed.
+    // For example, `DEL` replies 0, `TTL` replies -2, and `TYPE` replies `none`.
     answer.status.is_success()
         && !["", "0", "-2", "none", "(nil)"].contains(&answer.value.text.as_str())
 }

@@ -1,9 +1,11 @@
 //! Finds a field by its name in lines of text: `INFO`, `CLIENT LIST`, a `redis.conf`, or the
-//! metrics of Prometheus.
+//! metrics of Prometheus. Gherkin checks such as `the field "role" of the answer is "master"` use
+//! this.
 //!
-//! Gherkin checks such as `the field "role" of the answer is "master"` use this. If the field is
-//! not found, the result is a [`Truth`] for "the field is present". `No` means that it is really
-//! absent. `Vacuous` and `Unknown` carry the reason to suspect a mistake in the step.
+//! If the field is not found, the step may have mistyped it. So a failed search is judged, and the
+//! result is a [`Truth`] that answers the question "is the field present?". `No` means that it is
+//! really absent. `Vacuous` means that the step has probably mistyped it, and `Unknown` that the
+//! question cannot be decided. Both carry advice on how to correct the step.
 
 use super::{spelling, truth::Truth};
 use crate::scenario::steps::words::StepCommand;
@@ -29,7 +31,8 @@ const OPTIONAL_FIELDS: [(&str, &str); 6] = [
         "Persistence",
     ),
 ];
-/// A number of at least this size after a metric's value is taken for a timestamp.
+/// A metric may have a timestamp after its value, as in `up 1 1700000000`. The second number is
+/// taken for one only if it is at least this large, so that `save 900 1` keeps both its numbers.
 const MIN_TIMESTAMP: f64 = 1e9;
 
 /// Matches a label of a metric, such as `code="500"`, also with single quotes or without quotes.
@@ -61,6 +64,7 @@ fn value_in_line<'l>(line: &'l str, name: &str) -> Option<&'l str> {
 /// Reads a line such as `role:master` or `maxmemory 1gb`.
 fn leading_field_value<'l>(line: &'l str, name: &str) -> Option<&'l str> {
     let value = line.strip_prefix(name)?.strip_prefix([':', ' ', '\t'])?;
+    // The line may also have the form `name = value`.
     Some(bare_value(value.trim().trim_start_matches("= ")))
 }
 
@@ -88,7 +92,7 @@ fn nested_value<'l>(line: &'l str, name: &str) -> Option<&'l str> {
 
 /// Reads assignments such as `id=3 name=web`.
 fn assigned_value<'l>(text: &'l str, name: &str) -> Option<&'l str> {
-    // The only assignment of a line may have spaces and commas in its value.
+    // If the text is a single assignment, such as `HOSTS=a, b`, its value is not split.
     if let Some(value) = strip_assignment(text, name)
         && !value.contains('=')
     {
@@ -134,6 +138,7 @@ impl<'t> MetricSeries<'t> {
         };
         let (inside, rest) = after_brace.rsplit_once('}')?;
 
+        // Something remains of a matcher that is not supported, such as `job=~"a.*"`.
         let has_only_labels = LABEL.replace_all(inside, "").trim().is_empty();
         if !has_only_labels {
             return None;
@@ -148,16 +153,18 @@ impl<'t> MetricSeries<'t> {
     }
 }
 
-/// For a field that was not found in the text: returns [`Truth::No`] if it is really absent, or
+/// Judges a field that was not found in the text. Returns [`Truth::No`] if it is really absent, or
 /// else the reason to doubt its name.
 pub(super) fn presence(text: &str, name: &str) -> Truth {
     let Some(wanted) = MetricSeries::parse(name) else {
         return Truth::unknown("write each label as name=\"value\"; no other matcher works");
     };
-    if !wanted.labels.is_empty() && !values(text, wanted.metric).is_empty() {
+    let asks_for_labels = !wanted.labels.is_empty();
+    if asks_for_labels && has_field(text, wanted.metric) {
         return presence_of_series(text, &wanted);
     }
 
+    // A name without braces is parsed as a metric without labels, so this works for any field.
     let outer = outer_name(wanted.metric);
     if has_word(text, outer) {
         return Truth::unknown(format!(
@@ -165,7 +172,8 @@ pub(super) fn presence(text: &str, name: &str) -> Truth {
         ));
     }
 
-    // Do not suspect a typo in `cmdstat_…`: the names of commands are known, and many are alike.
+    // Many commands have similar names, so `cmdstat_hget` must not be taken for a typo of
+    // `cmdstat_get`. These names can be checked against the list of commands instead.
     if !outer.starts_with("cmdstat_")
         && let Some(doubt) =
             spelling::suspected_typo(outer, content_lines(text).flat_map(field_names))
@@ -180,8 +188,12 @@ pub(super) fn presence(text: &str, name: &str) -> Truth {
     }
 }
 
-/// For a metric that exists, but not with the wanted labels: the series is absent, unless the name
-/// of a label occurs in no series of the metric.
+fn has_field(text: &str, name: &str) -> bool {
+    !values(text, name).is_empty()
+}
+
+/// Judges a metric that exists, but not with the wanted labels. `up{job="b"}` is really absent if
+/// other series of `up` have the label `job`. If none has it, the label is probably mistyped.
 fn presence_of_series(text: &str, wanted: &MetricSeries<'_>) -> Truth {
     let metric = wanted.metric;
     let known_labels: Vec<&str> = content_lines(text)
@@ -227,6 +239,7 @@ fn field_names(line: &str) -> impl Iterator<Item = &str> {
 pub(super) fn section_of(name: &str) -> Option<&'static str> {
     let name = outer_name(name);
     if let Some(command) = name.strip_prefix("cmdstat_") {
+        // A field for a command that does not exist, such as `cmdstat_gett`, is a typo.
         let without_subcommand = command.split('|').next().unwrap_or(command);
         if !StepCommand::is_known_name(without_subcommand) {
             return None;
@@ -251,9 +264,11 @@ fn matches_pattern(pattern: &str, name: &str) -> bool {
     }
 }
 
-/// Like [`presence`], for a reply to `INFO`. There, only an optional field can be absent, and only
-/// if the reply has its section.
+/// Judges a field that was not found in a reply to `INFO`. Only one of the [`OPTIONAL_FIELDS`] can
+/// be really absent, and only if the reply has its section. For any other name, the step is wrong.
 pub(super) fn presence_in_info(text: &str, name: &str) -> Truth {
+    // The general advice for a mistyped name comes first. But a reply without any field, such as
+    // that to `INFO keyspace` without keys, is normal, and is judged by its section below.
     let has_content = content_lines(text).next().is_some();
     match presence(text, name) {
         Truth::Unknown(doubt) => return Truth::Unknown(doubt),

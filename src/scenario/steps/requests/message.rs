@@ -1,5 +1,8 @@
-//! Writes the message of a failed check: the actual value, the expected value, and the fix. A check
-//! is a Gherkin step that compares an answer, a setting or a field of the manifests with a value.
+//! Writes the message of a failed check: the actual value, the expected value, and the fix.
+//!
+//! A check is a Gherkin step that compares something with a value. That may be the reply to a
+//! request, a setting, a file or an object of the manifests. All of these are called *answers*
+//! here.
 //!
 //! A "violated" failure means that the deployment is wrong. A "broken" one means that the step
 //! could not decide.
@@ -40,37 +43,43 @@ pub(super) fn describe_actual(
     actual: Option<&SelectedValue>,
     redactor: &Redactor,
 ) -> String {
-    let value = actual.map(|actual| excerpt_for_message(&actual.value.text, redactor));
-    let value = value.as_deref();
+    let actual_text = actual.map(|actual| excerpt_for_message(&actual.value.text, redactor));
+    let actual_text = actual_text.as_deref();
 
-    describe_by_kind(check, answer, value, redactor)
-        .or_else(|| describe_file_or_object(check, &answer.source, value))
-        .unwrap_or_else(|| describe_part(check, answer, value, redactor))
+    // Some kinds of answer have a wording of their own. The last function covers all others.
+    describe_by_kind(check, answer, actual_text, redactor)
+        .or_else(|| describe_file_or_object(check, &answer.source, actual_text))
+        .unwrap_or_else(|| describe_part(check, answer, actual_text, redactor))
 }
 
-/// Describes a Secret, a field of a document, a setting, a count, or something that is missing.
-/// Returns `None` for anything else.
+/// Describes a Secret, a field of an object or of a YAML or JSON file, a setting, a count, or
+/// something that is missing. Returns `None` for anything else.
+///
+/// Here and below, `actual_text` is the compared value, redacted and shortened. It is `None` if the
+/// answer lacks the part that the check is about.
 fn describe_by_kind(
     check: &StepCheck,
     answer: &RequestAnswer,
-    value: Option<&str>,
+    actual_text: Option<&str>,
     redactor: &Redactor,
 ) -> Option<String> {
     let AnswerSource { title, kind, .. } = &answer.source;
+    // The value of a Secret is never shown.
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret");
-    if is_secret && value.is_some() {
+    if is_secret && actual_text.is_some() {
         return Some(format!("{title} has another value"));
     }
 
     let description = match (kind, check.compared_part()) {
-        (AnswerKind::Object(_), AnswerPart::Field(name)) if value.is_none() => format!(
+        (AnswerKind::Object(_), AnswerPart::Field(name)) if actual_text.is_none() => format!(
             "{title} has nothing at {name} (the step reads the files, without the defaults of \
              Kubernetes)"
         ),
+        // `File(Some(_))` is a file that could be parsed as YAML or JSON.
         (AnswerKind::Object(_) | AnswerKind::File(Some(_)), AnswerPart::Field(name)) => {
-            format!("{title} has {} at {name}", value.unwrap_or("nothing"))
+            format!("{title} has {} at {name}", actual_text.unwrap_or("nothing"))
         }
-        (AnswerKind::Setting(name), AnswerPart::Whole) if value.is_none() => {
+        (AnswerKind::Setting(name), AnswerPart::Whole) if actual_text.is_none() => {
             format!("Redis knows no setting {name}")
         }
         (AnswerKind::Setting(_), AnswerPart::Whole) => {
@@ -87,14 +96,14 @@ fn describe_by_kind(
 /// else.
 fn describe_file_or_object(
     check: &StepCheck,
-    origin: &AnswerSource,
-    value: Option<&str>,
+    source: &AnswerSource,
+    actual_text: Option<&str>,
 ) -> Option<String> {
-    let title = &origin.title;
+    let title = &source.title;
     let reads_files =
         matches!(check.subject, CheckSubject::Reading(Reading::File(_) | Reading::Object(_)));
 
-    let description = match (&origin.kind, check.compared_part(), value) {
+    let description = match (&source.kind, check.compared_part(), actual_text) {
         (_, AnswerPart::Whole, _) if reads_files && check.is_about_existence() => {
             format!("{title} exists")
         }
@@ -117,19 +126,23 @@ fn describe_file_or_object(
 fn describe_part(
     check: &StepCheck,
     answer: &RequestAnswer,
-    value: Option<&str>,
+    actual_text: Option<&str>,
     redactor: &Redactor,
 ) -> String {
+    // `the field "a" of the answer is …` names a part, and so the message names it too.
+    // `the answer has "x" at "/a"` compares a field as well, but its message shows the whole
+    // answer.
+    let step_names_part = check.part != AnswerPart::Whole;
     let part = match check.compared_part() {
-        AnswerPart::Field(name) if value.is_some() && check.part != AnswerPart::Whole => name,
+        AnswerPart::Field(name) if actual_text.is_some() && step_names_part => name,
         AnswerPart::Header(name) => format!("the header {name}"),
         AnswerPart::Duration => "its duration".into(),
-        AnswerPart::Length if value.is_some() => "its length".into(),
+        AnswerPart::Length if actual_text.is_some() => "its length".into(),
         AnswerPart::Whole | AnswerPart::Field(_) | AnswerPart::Length => {
             return answer.describe(redactor);
         }
     };
-    format!("{}, and {part} is {}", answer.headline(), value.unwrap_or("absent"))
+    format!("{}, and {part} is {}", answer.headline(), actual_text.unwrap_or("absent"))
 }
 
 /// Describes the value that the check expects.
@@ -146,18 +159,20 @@ pub(super) fn describe_expected(check: &StepCheck) -> String {
 /// follows from the check.
 pub(super) fn violation(
     check: &StepCheck,
-    origin: &AnswerSource,
+    source: &AnswerSource,
     actual: Option<&SelectedValue>,
     text: &str,
 ) -> Failure {
-    let edit = correction::for_failed_check(check, &origin.kind, actual);
+    let edit = correction::for_failed_check(check, &source.kind, actual);
     let failure = Failure::violated(text).corrected_by(edit);
-    let place = origin.place.clone();
+    let place = source.place.clone();
 
-    // `pointing_to` names the line to edit. `standing_at` only records a related location.
-    match (&origin.kind, check.compared_part(), &check.comparison) {
+    // If the line to edit is known, `pointing_to` adds it to the message. Otherwise `standing_at`
+    // records a related location, and leaves the message as it is.
+    match (&source.kind, check.compared_part(), &check.comparison) {
+        // An object or a file is missing, and nothing suggests that the step has mistyped its name.
         (AnswerKind::Missing(None), ..) => {
-            failure.standing_at(place).fixed_by(format!("Add the {}.", origin.title))
+            failure.standing_at(place).fixed_by(format!("Add the {}.", source.title))
         }
         (
             AnswerKind::Object(object) | AnswerKind::File(Some(object)),
@@ -167,6 +182,7 @@ pub(super) fn violation(
             let pointer = if name.starts_with('/') { name } else { format!("/{name}") };
             failure.pointing_to(Some(object.place_of(&pointer)))
         }
+        // A setting has a line of its own, and so has an object or a file that should be absent.
         (AnswerKind::Setting(_), ..)
         | (AnswerKind::Object(_) | AnswerKind::File(Some(_)), _, CheckComparison::Absent) => {
             failure.pointing_to(place)

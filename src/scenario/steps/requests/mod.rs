@@ -1,13 +1,16 @@
 //! The general steps: a request goes to an addressee, perhaps several times, and one check judges
 //! the answers.
 //!
+//! For example, `When "GET a" is sent to the master` is a request, and `the master` is its
+//! addressee. `Then the answer is "1"` is a check.
+//!
 //! This file has the steps that send a request: a Redis command, an HTTP request, a call of an MCP
 //! tool, a shell command or a Job. The answers are stored as an `Exchange`, which the `Then` steps
 //! in `check.rs` compare.
 //!
-//! The addressee is the receiver as the step names it, such as `the master`. `declare!` states the
-//! properties of a step, so that other code can tell what the step does before it runs. A "broken"
-//! failure means that a step could not decide whether the deployment is right.
+//! `declare!` states the properties of a step, so that other code can tell what the step does
+//! before it runs. For example, `Names(3, "Service")` says that its third argument names a Service.
+//! A "broken" failure means that a step could not decide whether the deployment is right.
 
 mod addressee;
 mod answer;
@@ -81,8 +84,9 @@ use send::{RequestAction, RequestCall, StepRequest};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
-/// How long a request waits for a connection that is not expected to open. It waits at all because
-/// a Service learns of a ready pod with a delay.
+/// How long a request waits for a connection if the next step says that the answer
+/// `does not arrive`. A Service learns of a ready pod with a delay, so without any wait that check
+/// could pass by accident.
 const ENDPOINT_DELAY: Duration = Duration::from_secs(3);
 /// The maximum number of answers to one request that are written to the timeline.
 const MAX_RECORDED_ANSWERS: usize = 50;
@@ -101,8 +105,9 @@ struct Exchange {
     answers: Vec<RequestAnswer>,
     /// The index of the last step that sent or checked the request.
     step: usize,
-    /// Whether the next step is one that the user wrote in Rust. Its checks cannot be known in
-    /// advance, so the request has waited through any outage.
+    /// Whether the next step is one that the user wrote in Rust. The request cannot see which
+    /// checks that step will run, so it has waited for a connection as usual. A check that must see
+    /// an outage, such as one with `within`, cannot use these answers.
     precedes_rust_step: bool,
 }
 
@@ -120,6 +125,7 @@ async fn a_command_is_sent(
 ) -> StepResult {
     let check = next_check(world);
     let request = RedisRequest::new(&unescaped(&command), to, login, check.as_ref())?;
+    // If no step checks the answer, the command is sent only for its effect.
     if check.is_none() {
         request.require_lasting_effect()?;
     }
@@ -155,7 +161,7 @@ async fn a_request_is_sent(
     let ServiceRoute { client, url, workloads, place } =
         prepare_route(world, &service, &path).await?;
 
-    let origin = AnswerSource {
+    let source = AnswerSource {
         title: format!("{method} {url}"),
         place: Some(place),
         kind: AnswerKind::Other,
@@ -163,7 +169,7 @@ async fn a_request_is_sent(
     let request =
         HttpRequest { method, url, headers, body: body(step).into(), ..HttpRequest::default() };
     let call = RequestCall::Http(client, request, Cookies::for_scenario(world));
-    exchange(world, RequestAction::fixed(origin, call, workloads), repetition).await
+    exchange(world, RequestAction::fixed(source, call, workloads), repetition).await
 }
 
 declare!(a_tool_is_called: SendsRequest, NeedsApplications, Names(3, "Service"));
@@ -187,14 +193,14 @@ async fn a_tool_is_called(
     let ServiceRoute { client, url, workloads, place } =
         prepare_route(world, &service, &path).await?;
 
-    let origin = AnswerSource {
+    let source = AnswerSource {
         title: format!("the tool {name} at {url}"),
         place: Some(place),
         kind: AnswerKind::Other,
     };
     let call =
         RequestCall::Tool { client, endpoint: McpEndpoint { url, headers }, name, arguments };
-    exchange(world, RequestAction::fixed(origin, call, workloads), repetition).await
+    exchange(world, RequestAction::fixed(source, call, workloads), repetition).await
 }
 
 declare!(a_command_is_run: SendsRequest);
@@ -222,18 +228,20 @@ async fn a_command_is_run_here(
     command: String,
     repetition: Repetition,
 ) -> StepResult {
+    // The step is skipped if this run is not allowed to run scripts outside a pod.
     world.stage.trust().admit_script(&step.value).map_err(Failure::skipped)?;
 
     let script = unescaped(&command);
-    let origin = AnswerSource {
+    let source = AnswerSource {
         title: format!("`{script}`"),
         place: None,
         kind: AnswerKind::Script(script.clone()),
     };
+    // The prelude is shell code that watches each call of `redis-cli` in the script for errors.
     let prelude = shell::prelude(&script);
     let local_command = Box::pin(command::local_command(world, &prelude, &script)).await?;
     let call = RequestCall::Local(Box::new(local_command));
-    exchange(world, RequestAction::fixed(origin, call, Vec::new()), repetition).await
+    exchange(world, RequestAction::fixed(source, call, Vec::new()), repetition).await
 }
 
 declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
@@ -245,25 +253,28 @@ declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
 #[when(expr = "the CronJob {string} is run{repetition}")]
 async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -> StepResult {
     let job = Box::pin(jobs::prepare(world, &name)).await?;
-    let commands = Box::pin(JobCommands::watch(world, &job.key)).await?;
+    // Start to watch before the Job runs, to learn later which Redis commands it has sent.
+    let redis_commands = Box::pin(JobCommands::watch(world, &job.key)).await?;
 
-    let origin = AnswerSource {
+    let source = AnswerSource {
         title: job.key.to_string(),
         place: Some(job.place.clone()),
         kind: AnswerKind::Other,
     };
     let call = RequestCall::Job(Box::new(job));
-    exchange(world, RequestAction::fixed(origin, call, Vec::new()), repetition).await?;
+    exchange(world, RequestAction::fixed(source, call, Vec::new()), repetition).await?;
 
+    // A Job can exit with 0 although it has done nothing useful. So the report gets a caveat if the
+    // Job logged an error, or else if Redis refused its commands or ran none of them.
     let answers = match &world.state.get::<Requests>().last {
         Some(last) => last.answers.clone(),
         None => Vec::new(),
     };
     logged_errors::add_error_caveats(world, &answers);
-    if let Some(commands) = commands
+    if let Some(redis_commands) = redis_commands
         && answers.iter().all(logged_errors::is_clean)
     {
-        Box::pin(commands.qualify_success(world)).await?;
+        Box::pin(redis_commands.qualify_success(world)).await?;
     }
     Ok(())
 }
@@ -275,14 +286,20 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
     let check = next_check(world);
     let timeout = timeout_for_connection(world, check.as_ref());
 
+    // Any other request may write to Redis on a connection of its own, so a later `WAIT` can no
+    // longer refer to the last write.
     if !matches!(action, RequestAction::Redis(_)) {
         forget_last_write(world);
     }
+
+    // An operation is a request that is sent for its effect, such as `SHUTDOWN`. Later checks need
+    // a record of the state before it.
     let is_operation = disruption::is_operation(world, &action, check.as_ref());
     if is_operation {
         Box::pin(watch::prepare_operation(world)).await?;
     }
-    // If this step makes a backup, the snapshots of Redis are slowed down while it runs.
+    // If this step makes a backup, the snapshots of Redis are slowed down while it runs. Otherwise
+    // a backup that does not wait for its `BGSAVE` would be complete by luck.
     let current_step = world.stage.case.scenario.steps.get(world.step_index);
     let step_text = current_step.map(|step| step.value.clone()).unwrap_or_default();
     let slow_snapshots = Box::pin(SlowSnapshots::start_if_backup(world, &step_text)).await?;
@@ -300,7 +317,8 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
     exchange.record(world);
     slow_snapshots.end(world).await?;
 
-    // A write that failed unchecked would look like lost data later.
+    // If no step checks the answers, they must all be successes. A `SET` that failed unnoticed
+    // would look like lost data later.
     if check.is_none() {
         exchange.require_answers()?;
         require_no_errors(world, &exchange.answers, is_operation).await?;
@@ -309,8 +327,10 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
     Ok(())
 }
 
-/// Fails if an answer is an error or hides one. `is_operation` marks a request that is sent for its
-/// effect, such as `SHUTDOWN`. That may go without an answer if it has ended Redis.
+/// Fails if an answer is an error, or if a shell command hides one, for example in a pipeline.
+///
+/// `is_operation` marks a request that is sent for its effect, such as `SHUTDOWN`. That may go
+/// without an answer if it has ended Redis.
 async fn require_no_errors(
     world: &mut World,
     answers: &[RequestAnswer],
@@ -337,8 +357,11 @@ fn next_check(world: &World) -> Option<StepCheck> {
         .filter(|check| matches!(check.subject, CheckSubject::Answers(_)))
 }
 
-/// Returns how long a request waits for a connection. Waiting must not hide an outage from a check
-/// that has a time limit or a duration.
+/// Returns how long a request waits for a connection.
+///
+/// Waiting would hide an outage from a check that measures time. So the request does not wait
+/// before a check with a time limit (`within 5 seconds`). After a fault, it does not wait before a
+/// check that must hold for a while (`for 5 seconds`) either.
 fn timeout_for_connection(world: &World, check: Option<&StepCheck>) -> Duration {
     match check {
         Some(StepCheck { wait: Wait::Within(_), .. }) => Duration::ZERO,
@@ -395,7 +418,8 @@ fn body(step: &gherkin::Step) -> &str {
 /// Returns the headers in the table below a step. Registers the passwords in the headers and in
 /// the body, so that they are redacted.
 fn read_headers(world: &World, step: &gherkin::Step) -> StepResult<Vec<(String, String)>> {
-    world.evidence().secrets_of(&json!(body(step)));
+    let evidence = world.evidence();
+    evidence.secrets_of(&json!(body(step)));
 
     let mut headers = Vec::new();
     for row in step.table.iter().flat_map(|table| &table.rows) {
@@ -404,7 +428,7 @@ fn read_headers(world: &World, step: &gherkin::Step) -> StepResult<Vec<(String, 
                 "each row of the table needs two cells: a header and its value",
             ));
         };
-        world.evidence().secrets_of_header(name, value);
+        evidence.secrets_of_header(name, value);
         headers.push((name.clone(), value.clone()));
     }
     Ok(headers)
@@ -450,20 +474,22 @@ async fn prepare_route(
 ) -> StepResult<ServiceRoute> {
     form::require_path(path)?;
     let manifests = world.stage.set()?;
-    let (service, mut port) = names::service(&manifests, service_name)?;
+    let (service, service_port) = names::service(&manifests, service_name)?;
     let key = service.key();
 
     let backends = workloads_behind(&manifests, &key);
     let first_backend = backends.first().ok_or_else(|| {
         Failure::broken(format!("{key} selects no workload of the manifests ({})", service.place))
     })?;
-    // The name of a headless Service leads straight to the pods.
-    if service.json["spec"]["clusterIP"] == "None" {
-        port = container_ports_behind(&[service], first_backend, port)
-            .first()
-            .copied()
-            .unwrap_or(port);
-    }
+    // The name of a headless Service leads straight to the pods. Nothing translates the port, so
+    // the request must use the container's own.
+    let is_headless = service.json["spec"]["clusterIP"] == "None";
+    let port = if is_headless {
+        let container_ports = container_ports_behind(&[service], first_backend, service_port);
+        container_ports.first().copied().unwrap_or(service_port)
+    } else {
+        service_port
+    };
 
     for workload in &backends {
         workloads::ensure_started(world, workload).await?;
@@ -487,7 +513,8 @@ fn workloads_behind<'set>(set: &'set ManifestSet, service: &ObjectKey) -> Vec<Wo
         }
     }
 
-    // The idle half of a blue-green pair stays idle.
+    // The caller starts each workload that is returned. One with 0 replicas, such as the idle half
+    // of a blue-green pair, must stay idle if another one can answer.
     if backends.iter().any(|workload| workload.replicas() != Some(0)) {
         backends.retain(|workload| workload.replicas() != Some(0));
     }

@@ -45,8 +45,8 @@ pub(super) fn with_defaults(object: &Object) -> TypedValue {
     with_decoded_secret(&json)
 }
 
-/// Converts an object. Each value in the `data` of a Secret is decoded, and keeps its base64 as an
-/// alias.
+/// Converts the JSON of any object. In a Secret, each value in `data` is decoded. Its base64 is
+/// kept as an alias, so a check may expect either form.
 fn with_decoded_secret(object: &Value) -> TypedValue {
     let mut typed = TypedValue::from_json(object);
     if object["kind"] == "Secret"
@@ -67,7 +67,8 @@ fn with_decoded_secret(object: &Value) -> TypedValue {
 /// For a name that matches no object, returns the reason why that does not prove an absence: the
 /// name is invalid, looks mistyped, or belongs to an object that is only created at run time.
 ///
-/// A kind and a namespace may precede the object's name, each followed by a `/`.
+/// The name may have *qualifiers*, a kind and a namespace, before the bare name of the object. In
+/// `Service/redis`, the qualifier is `Service` and the bare name is `redis`.
 pub(super) fn doubt_about_name(set: &ManifestSet, name: &str) -> Option<String> {
     let mut qualifiers: Vec<&str> = name.split('/').collect();
     let bare_name = qualifiers.pop().unwrap_or_default();
@@ -81,8 +82,9 @@ pub(super) fn doubt_about_name(set: &ManifestSet, name: &str) -> Option<String> 
     let unknown_qualifier =
         qualifiers.iter().find(|word| !is_known_kind(set, word) && !is_namespace(set, word));
     if let Some(unknown) = unknown_qualifier {
-        // A variant of the manifests may leave out a whole namespace. So with a known kind, the
-        // unknown word is a mistake only if the object exists in another namespace.
+        // Next to a known kind, the unknown word must be meant as a namespace. That need not be a
+        // typo, because a variant of the manifests may leave out a whole namespace. So it is a
+        // mistake only if the object exists in another namespace.
         let is_mistake = match kind {
             Some(kind) => has_object(set, &format!("{kind}/{bare_name}")),
             None => true,
@@ -102,6 +104,7 @@ pub(super) fn doubt_about_name(set: &ManifestSet, name: &str) -> Option<String> 
         return Some(doubt);
     }
 
+    // A pod such as `redis-0` is in no manifest, although its StatefulSet will create it.
     let may_be_pod_or_claim = kind
         .is_none_or(|kind| names_kind(kind, "Pod") || names_kind(kind, "PersistentVolumeClaim"));
     if !may_be_pod_or_claim {

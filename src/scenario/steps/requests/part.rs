@@ -1,9 +1,14 @@
 //! Selects the part of an answer that a Gherkin check compares: the whole answer, a field, a
-//! header, the length or the duration.
+//! header, the length or the duration. An *answer* is the reply to a request, or a setting, a log,
+//! a file or an object of the manifests that the check has read.
 //!
-//! Each selected value comes with its meaning, such as its unit. If the part is not found, the
-//! error is a [`Truth`] for "the part is present". `No` means that it is really absent. `Vacuous`
-//! and `Unknown` mean that the search proves nothing, and carry advice on how to correct the step.
+//! Each selected value comes with its *meaning*: its unit, and the numbers that are special, such
+//! as a `TTL` of -1.
+//!
+//! If the part is not found, the error is a [`Truth`] that answers the question "is the part
+//! present?". `No` means that it is really absent. `Vacuous` means that the step has probably
+//! mistyped it, and `Unknown` that the question cannot be decided. Both carry advice on how to
+//! correct the step.
 
 use super::{
     answer::{AnswerKind, AnswerStatus, RequestAnswer},
@@ -20,7 +25,8 @@ use crate::{
     },
 };
 
-/// The counters of `INFO` whose line is left out while they are 0.
+/// The endings of the counters of `INFO` whose line is left out while they are 0. For example, an
+/// empty database has no line for `db0.keys`.
 const COUNTERS: [&str; 6] =
     [".keys", ".expires", ".calls", ".failed_calls", ".rejected_calls", ".count"];
 /// A field whose name starts with one of these is read like a field of `INFO`.
@@ -54,8 +60,9 @@ pub(super) fn select(
     comparison: &CheckComparison,
 ) -> SelectedValues {
     let kind = &answer.source.kind;
-    if let AnswerKind::Missing(doubt) = kind {
-        return Err(doubt.clone().map_or(Truth::No, Truth::Vacuous));
+    // The object or the file does not exist. There is a hint if its name looks mistyped.
+    if let AnswerKind::Missing(typo_hint) = kind {
+        return Err(typo_hint.clone().map_or(Truth::No, Truth::Vacuous));
     }
 
     let is_nil = matches!(answer.value.shape, Shape::Nothing);
@@ -71,6 +78,7 @@ pub(super) fn select(
         _ if answer.text.is_empty() && kind.is_command("CONFIG|GET INFO") => {
             Err(Truth::vacuous("this Redis has nothing of this name; correct it"))
         }
+        // A nil can be compared as a whole, but it has no length and no fields.
         AnswerPart::Whole => Ok(vec![whole_value(answer, comparison)]),
         _ if is_nil => Err(Truth::vacuous(NOTHING_SEARCHED)),
         AnswerPart::Length => select_length(answer, comparison),
@@ -105,7 +113,9 @@ fn whole_value(answer: &RequestAnswer, comparison: &CheckComparison) -> Selected
     let kind = &answer.source.kind;
     let layout = kind.command().and_then(|command| command.layout());
 
-    // In a reply such as that of `ROLE`, one item is the answer and the others describe it.
+    // In some replies, one item is the answer and the others describe it. `ROLE` replies with
+    // `master`, an offset and the replicas, and `the answer is "master"` compares only the first
+    // item. A step that quotes the whole reply gets the whole reply.
     let main_item = match (layout, comparison) {
         (Some(ReplyLayout::Record(index)), CheckComparison::Is(expected))
             if expected.text != answer.text =>
@@ -135,17 +145,19 @@ fn select_header(
     }
 
     let meaning = ValueMeaning::for_header(name);
-    let lines = answer.header(name);
-    if lines.is_empty() {
+    let values = answer.header(name);
+    if values.is_empty() {
         let header_names = answer.headers.iter().map(|(header, _)| header.as_str());
         return Err(spelling::suspected_typo(name, header_names).map_or(Truth::No, Truth::Vacuous));
     }
+    // A header may occur several times, as `Set-Cookie` does. For `contains`, a hit in any of its
+    // values is enough. Any other comparison must hold for each value.
     if matches!(comparison, CheckComparison::Contains(_)) {
-        return Ok(vec![unnamed_value(answer, TypedValue::text(lines.join(", ")), meaning)]);
+        return Ok(vec![unnamed_value(answer, TypedValue::text(values.join(", ")), meaning)]);
     }
-    Ok(lines
+    Ok(values
         .into_iter()
-        .map(|line| unnamed_value(answer, TypedValue::text(line), meaning))
+        .map(|value| unnamed_value(answer, TypedValue::text(value), meaning))
         .collect())
 }
 
@@ -166,12 +178,15 @@ fn length_with_unit(
 
     let kind = &answer.source.kind;
     match &answer.value.shape {
+        // `XREAD` wraps the entries of a stream in an outer list, whose length is the same for any
+        // number of entries.
         Shape::List(_) if kind.command().is_some_and(|command| command.has_envelope()) => {
             Err(Truth::unknown(
                 "the items of this reply are not its entries; compare a field of it, or send XLEN \
                  or XRANGE",
             ))
         }
+        // `MGET a b` has the length 2 even if neither key exists.
         Shape::List(items) if kind.is_command("HMGET MGET ZMSCORE") && has_nil(items) => {
             Err(Truth::unknown("some of its items are nil; write: the answer is present"))
         }
@@ -198,6 +213,8 @@ fn measure_text(
     if kind.is_command("CLIENT|LIST CLUSTER|NODES") {
         return Ok((answer.text.lines().count(), ImplicitUnit::Plain));
     }
+    // `redis-cli` prints lists and numbers as plain text too. Only for these commands is the value
+    // certainly a text.
     if kind.calls_redis_cli() && !kind.is_command("CONFIG|GET GET HGET") {
         return Err(Truth::unknown(
             "this output may be a list or a number; send the command with: is sent to Redis",
@@ -217,12 +234,13 @@ fn measure_text(
     };
     let text = &answer.value.text;
     let length = if is_in_bytes { text.len() } else { text.chars().count() };
-    let one_byte = ImplicitUnit::Size(1.0);
-    Ok((length, one_byte))
+    let unit_of_one_byte = ImplicitUnit::Size(1.0);
+    Ok((length, unit_of_one_byte))
 }
 
-/// Whether the step expects the length 2 of a reply to `CONFIG GET`. It then means the name and the
-/// value in the reply, and not the length of the value.
+/// Whether the step says `the length of the answer is 2` after a `CONFIG GET` of one setting.
+/// Usually the value of the setting is measured. But this step means the two items of the reply:
+/// the name and the value.
 pub(super) fn counts_name_and_value(answer: &RequestAnswer, comparison: &CheckComparison) -> bool {
     let is_of_one_setting = answer.reply.is_some() && answer.source.kind.setting().is_some();
     is_of_one_setting && matches!(comparison, CheckComparison::Is(expected) if expected.text == "2")
@@ -231,6 +249,8 @@ pub(super) fn counts_name_and_value(answer: &RequestAnswer, comparison: &CheckCo
 /// Returns the value of a field, with the meaning that its name has in this answer.
 fn field_value(answer: &RequestAnswer, mut value: TypedValue, name: &str) -> SelectedValue {
     let kind = &answer.source.kind;
+    // In the reply to a report command, such as `INFO`, Redis itself names the fields, so their
+    // units are known.
     let report_command = kind.command().filter(StepCommand::is_report);
     let is_redis_field = REDIS_FIELD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
     let meaning = match (&report_command, kind) {
@@ -238,18 +258,21 @@ fn field_value(answer: &RequestAnswer, mut value: TypedValue, name: &str) -> Sel
         (None, AnswerKind::Object(_) | AnswerKind::File(Some(_))) => {
             ValueMeaning::for_resource(name)
         }
-        // A `redis.conf`, the metrics of an exporter, or fields of `INFO` that an application
-        // passes on.
+        // A plain file may be a `redis.conf`, so the name is looked up as one of Redis. No command
+        // has reported it, and its value is not limited to a list of choices.
         (None, AnswerKind::File(None)) => {
             ValueMeaning { choices: "", ..ValueMeaning::for_report_field("", name) }
         }
+        // These are the metrics of an exporter, or fields of `INFO` that an application passes on.
         _ if is_redis_field => ValueMeaning::for_report_field("", name),
         _ => ValueMeaning::for_field(name),
     };
 
+    // Redis reports numbers as text too.
     if report_command.is_some() && matches!(value.shape, Shape::Text) {
         value = TypedValue::from_reported(&value.text);
     }
+    // In a field such as `used_memory_human`, `1M` means 1024 * 1024 bytes, as it does in Compose.
     let units = if name.ends_with("_human") { SuffixConvention::Compose } else { kind.units() };
     SelectedValue { value, meaning, units, name: name.into(), is_whole: false }
 }
@@ -258,6 +281,7 @@ fn field_value(answer: &RequestAnswer, mut value: TypedValue, name: &str) -> Sel
 fn pointer_value(answer: &RequestAnswer, target: FoundField) -> SelectedValue {
     match target.name {
         Some(name) => field_value(answer, target.value, &name),
+        // An item of a list from Redis has no name, so it is read like the reply as a whole.
         None if answer.reply.is_some() => {
             unnamed_value(answer, target.value, answer.source.kind.meaning())
         }
@@ -266,12 +290,16 @@ fn pointer_value(answer: &RequestAnswer, target: FoundField) -> SelectedValue {
 }
 
 fn select_by_pointer(answer: &RequestAnswer, pointer: &str) -> SelectedValues {
-    let root = answer.reply.as_ref().map_or(&answer.value, |(whole, _)| whole);
-    let dead_end = match field::at_pointer(root, pointer, answer.reply.is_some()) {
+    // `answer.value` may be only a part of a Redis reply, such as the items of a `SCAN` without its
+    // cursor. A pointer starts at the whole reply.
+    let root = answer.reply.as_ref().map_or(&answer.value, |(whole_reply, _)| whole_reply);
+    let is_redis_reply = answer.reply.is_some();
+    let dead_end = match field::at_pointer(root, pointer, is_redis_reply) {
         Ok(target) => return Ok(vec![pointer_value(answer, target)]),
         Err(dead_end) => dead_end,
     };
 
+    // The pointer leads nowhere. The rest decides whether that proves that the field is absent.
     let kind = &answer.source.kind;
     let has_only_lines = matches!(kind, AnswerKind::File(_) | AnswerKind::Log)
         || kind.is_command("INFO CLUSTER|INFO");
@@ -308,12 +336,13 @@ fn select_in_document(
     comparison: &CheckComparison,
 ) -> SelectedValues {
     let pointer = if is_pointer(name) { name.to_owned() } else { pointer::join("", name) };
-    let is_reply = false;
-    let dead_end = match field::at_pointer(&answer.value, &pointer, is_reply) {
+    let is_redis_reply = false;
+    let dead_end = match field::at_pointer(&answer.value, &pointer, is_redis_reply) {
         Ok(target) => {
             let is_null = matches!(target.value.shape, Shape::Nothing);
             if is_null && *comparison == CheckComparison::Present {
-                return Err(presence_of_null(&pointer, answer.source.kind.units()));
+                let is_compose_file = answer.source.kind.units() == SuffixConvention::Compose;
+                return Err(presence_of_null(&pointer, is_compose_file));
             }
             let selected = pointer_value(answer, target);
             return Ok(vec![with_unit_of_variable(selected, document, &pointer)]);
@@ -341,18 +370,24 @@ fn select_in_document(
             "no Compose service has a field {field}; correct the pointer"
         )));
     }
-    let is_in_schema = schema::has_field(document.api_version(), document.kind(), &pointer);
-    if is_in_schema == Some(false) {
+    // `has_field` returns `None` if the schema of this kind is not known.
+    let schema_has_field = schema::has_field(document.api_version(), document.kind(), &pointer);
+    let is_ruled_out_by_schema = schema_has_field == Some(false);
+    let is_in_schema = schema_has_field == Some(true);
+    if is_ruled_out_by_schema {
         return Err(Truth::unknown(format!(
             "no {} has such a field; correct the pointer, and write a / within a name as ~1",
             document.kind()
         )));
     }
-    Err(dead_end.presence(is_in_schema.is_some()))
+    Err(dead_end.presence(is_in_schema))
 }
 
-/// Looks for a field in the object as the API server would store it. A default has a value to
-/// compare, but only a field that is written counts as present.
+/// Looks for a field in the object as the API server would store it, with its defaults.
+///
+/// A default has a value to compare, such as the `type` of a Service. But only a field that is
+/// written counts for `is present`. The data of a Secret counts as written, whether it is in `data`
+/// or in `stringData`.
 fn find_in_stored_object(
     document: &Object,
     pointer: &str,
@@ -363,8 +398,8 @@ fn find_in_stored_object(
     if *comparison == CheckComparison::Present && !stored_pointer.starts_with("/data/") {
         return None;
     }
-    let is_reply = false;
-    field::at_pointer(&object::with_defaults(document), &stored_pointer, is_reply).ok()
+    let is_redis_reply = false;
+    field::at_pointer(&object::with_defaults(document), &stored_pointer, is_redis_reply).ok()
 }
 
 /// If the pointer leads into a Compose service through a field that Compose does not know, returns
@@ -381,7 +416,8 @@ fn unknown_compose_field<'p>(document: &Object, pointer: &'p str) -> Option<&'p 
     (is_service && is_unknown).then_some(field)
 }
 
-/// Gives the `value` of a container's environment variable the unit that its `name` implies.
+/// Gives the `value` of a container's environment variable the unit that its `name` implies, such
+/// as milliseconds for `TIMEOUT_MS`.
 fn with_unit_of_variable(
     mut selected: SelectedValue,
     document: &Object,
@@ -397,11 +433,11 @@ fn with_unit_of_variable(
 
 /// Whether a field whose value is null counts as present. Compose declares a volume, a network or a
 /// variable by its name alone.
-fn presence_of_null(pointer: &str, units: SuffixConvention) -> Truth {
+fn presence_of_null(pointer: &str, is_compose_file: bool) -> Truth {
     let parent_name = pointer.rsplit('/').nth(1);
-    match (units, parent_name) {
-        (SuffixConvention::Compose, Some("volumes" | "networks")) => Truth::Yes,
-        (SuffixConvention::Compose, Some("environment")) => {
+    match parent_name {
+        Some("volumes" | "networks") if is_compose_file => Truth::Yes,
+        Some("environment") if is_compose_file => {
             Truth::unknown("Compose takes its value from the shell; check the running service")
         }
         _ => Truth::No,
@@ -414,6 +450,7 @@ fn select_by_name(
     comparison: &CheckComparison,
 ) -> SelectedValues {
     let kind = &answer.source.kind;
+    // After `CONFIG GET maxmemory`, the answer is already the value of the field `maxmemory`.
     if kind.setting().is_some_and(|setting| setting == name) {
         return Ok(vec![whole_value(answer, comparison)]);
     }
@@ -452,6 +489,7 @@ fn find_in_lines(
         return Err(lines::presence(text, name));
     }
 
+    // A counter that `INFO` leaves out is compared as 0, although it does not count as present.
     let presence = lines::presence_in_info(text, name);
     let is_counter = COUNTERS.iter().any(|counter| name.ends_with(counter));
     if is_counter && presence == Truth::No && *comparison != CheckComparison::Present {

@@ -46,8 +46,8 @@ pub(in crate::scenario::steps) fn with_kept_values(
     step: &gherkin::Step,
 ) -> StepResult<Option<gherkin::Step>> {
     let KeptValues(values) = world.state.get();
-    let keeps_values = world.stage.case.scenario.steps.any_has(Property::KeepsAnswer);
-    let filled = fill_step(step, values, keeps_values)?;
+    let scenario_keeps_values = world.stage.case.scenario.steps.any_has(Property::KeepsAnswer);
+    let filled = fill_step(step, values, scenario_keeps_values)?;
     Ok(if filled == *step { None } else { Some(filled) })
 }
 
@@ -58,21 +58,21 @@ pub(super) fn validate(steps: &[gherkin::Step], index: usize) -> StepResult {
         require_name(name)?;
     }
 
-    // The real values are not known yet, so the step is filled with dummies.
+    // Filling the step fails for an unknown name, and only that failure matters here. The real
+    // values are not known yet, so each kept name gets a dummy.
     let kept_names =
         steps[..index].iter().filter_map(|earlier| Property::KeepsAnswer.last_argument(earlier));
     let dummy_values = kept_names.map(|name| (name.to_owned(), "1".to_owned())).collect();
-    let keeps_values = steps.iter().any(|other| Property::KeepsAnswer.applies_to(other));
-    fill_step(step, &dummy_values, keeps_values)?;
+    let scenario_keeps_values = steps.iter().any(|other| Property::KeepsAnswer.applies_to(other));
+    fill_step(step, &dummy_values, scenario_keeps_values)?;
     Ok(())
 }
 
-/// Replaces the placeholders in the step's text, doc string and table. `keeps_values` says whether
-/// any step of the scenario keeps a value.
+/// Replaces the placeholders in the step's text, doc string and table.
 fn fill_step(
     step: &gherkin::Step,
     values: &BTreeMap<String, String>,
-    keeps_values: bool,
+    scenario_keeps_values: bool,
 ) -> StepResult<gherkin::Step> {
     let mut filled = step.clone();
     let cells = step.table.iter().flat_map(|table| table.rows.iter().flatten());
@@ -85,7 +85,7 @@ fn fill_step(
     // as in `is at least ${name}`, cannot be a text, so there it is always a placeholder.
     let is_range = StepCheck::from_step_text(&step.value)
         .is_some_and(|check| matches!(check.comparison, CheckComparison::Range(..)));
-    if !keeps_values && !is_range {
+    if !scenario_keeps_values && !is_range {
         return Ok(filled);
     }
 
@@ -106,6 +106,7 @@ fn fill_step(
 
 /// Replaces the placeholders in one text, and escapes each value for `position`.
 fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> StepResult<String> {
+    // Each piece but the first follows a `${`, so it may begin with `name}`.
     let mut pieces = text.split("${");
     let mut filled = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
@@ -114,12 +115,14 @@ fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> St
                 filled.push_str(&position.escape(name, &values[name])?);
                 filled.push_str(rest);
             }
-            // In a command, an unknown name may be a variable of the shell.
+            // An unknown name is a mistake, except in a shell command: `${host}` may be a variable
+            // of the shell there.
             Some((name, _)) if position != Position::Command => {
                 return Err(Failure::broken(format!(
                     "no earlier step keeps ${{{name}}}; write: the answer is kept as \"{name}\""
                 )));
             }
+            // This is no placeholder, so the text stays as it was.
             _ => filled.extend(["${", piece]),
         }
     }
@@ -155,7 +158,11 @@ impl Position {
         }
     }
 
-    /// Returns the value as it must be written here. Fails if it would change a command.
+    /// Returns the value as it must be written here.
+    ///
+    /// A value in a command is not escaped, but refused if it would change the command. For
+    /// example, `a b` would become two arguments of a Redis command, and `a;b` two commands of a
+    /// shell.
     fn escape(self, name: &str, value: &str) -> StepResult<String> {
         let forbidden_letter = match self {
             Self::Data => None,

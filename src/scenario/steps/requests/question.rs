@@ -2,8 +2,10 @@
 //! kernel. It looks at what is sent and compared, not at the wording of the Gherkin step.
 //!
 //! If an image is not available, a program of this machine runs in its place, as its "stand-in".
-//! That may answer such questions differently from production. `stand_in.rs` uses the result to
-//! qualify the verdict.
+//! That may answer such questions differently from production. `stand_in.rs` uses the result to say
+//! in the report that the verdict may not hold there.
+//!
+//! The *numbers* of a version are its parts between the dots: `7.4` has two, and `7.4.1` has three.
 
 use super::answer::AnswerKind;
 use crate::{
@@ -16,7 +18,8 @@ use crate::{
 const KERNEL_LIMITS: [&str; 4] = ["maxclients", "overcommit_memory", "somaxconn", "tcp backlog"];
 /// The programs that print limits of the kernel.
 const KERNEL_TOOLS: [&str; 3] = ["prlimit", "sysctl", "ulimit"];
-/// The fields of `INFO` that identify the server. Images and Lua have variables of these names.
+/// The fields of `INFO` that identify the server. The same names, in capitals, are variables in
+/// images and in Lua scripts, such as `REDIS_VERSION`.
 const VERSION_FIELDS: [&str; 4] =
     ["redis_version", "redis_version_num", "server_name", "valkey_version"];
 /// A full version has three numbers: major, minor and patch.
@@ -44,6 +47,7 @@ impl VersionPrecision {
     /// Returns how many numbers the longest version in a text or a regular expression has. Four
     /// numbers are an IP address, and do not count.
     pub(super) fn numbers_in(text: &str) -> usize {
+        // The signs of a regular expression stay within a version, so `7\.[2-4]` has two numbers.
         let ends_version = |letter: char| !letter.is_ascii_digit() && !r".\[-](|)".contains(letter);
         let mut longest = 0;
         for candidate in text.split(ends_version) {
@@ -89,17 +93,20 @@ impl<'q> ServerQuestion<'q> {
         if !self.reads_version(answer, numbers_in_check) {
             return None;
         }
+        // A script such as `redis-server -v | cut -d. -f2` may depend on any part of the version.
         if self.commands.iter().any(may_process_version) {
             return Some(VersionPrecision { numbers: NUMBERS_IN_FULL_VERSION, is_minimum: false });
         }
 
-        // A single number in a script is an option or a file descriptor.
+        // The request itself may name a version, as `grep 7.4` does. A single number is not taken
+        // for one, because it is an option or a file descriptor, as in `2>&1`.
         let numbers_in_request = VersionPrecision::numbers_in(&self.request_text());
         if numbers_in_request > 1 {
             let numbers = numbers_in_check.max(numbers_in_request);
             return Some(VersionPrecision { numbers, is_minimum: false });
         }
 
+        // `is at least 7` is a range without an upper end.
         let is_minimum = self
             .check
             .is_some_and(|check| matches!(check.comparison, CheckComparison::Range(_, None)));
@@ -109,26 +116,33 @@ impl<'q> ServerQuestion<'q> {
     /// Whether the version is selected by name, searched for in the whole answer, or printed by a
     /// program. `numbers_in_check` is how many numbers the version in the check has.
     fn reads_version(&self, answer: &str, numbers_in_check: usize) -> bool {
-        // `HELLO` and the log call it just `version`.
-        let is_greeting = self.request.is_command("HELLO")
-            || (matches!(self.request, AnswerKind::Log) && numbers_in_check > 0);
-        let is_named = self.selects(&VERSION_FIELDS) || (is_greeting && self.selects(&["version"]));
+        // The reply to `HELLO` and the log call it just `version`. A check of the log counts only
+        // if it names a number too, as `contains "Redis version=7.0"` does.
+        let searches_log_for_number =
+            matches!(self.request, AnswerKind::Log) && numbers_in_check > 0;
+        let uses_short_name = self.request.is_command("HELLO") || searches_log_for_number;
+        let is_named =
+            self.selects(&VERSION_FIELDS) || (uses_short_name && self.selects(&["version"]));
 
+        // After `INFO`, `the answer contains "7.4"` asks for the version without naming its field.
         let searches_whole_answer = numbers_in_check > 1 && self.checked_field().is_none();
         let is_searched =
             searches_whole_answer && self.is_about_server() && has_words(answer, "redis_version");
+
         is_named || is_searched || self.commands.iter().any(prints_version)
     }
 
-    /// Whether the request may ask about the server itself. Any other Redis command is about keys,
-    /// which may have any name and any value.
+    /// Whether the request may ask about the server itself. Every script, setting and log may, but
+    /// only a few Redis commands do. The others are about keys, which may have any name:
+    /// `GET maxclients` does not read that limit.
     fn is_about_server(&self) -> bool {
         self.request
             .command()
             .is_none_or(|command| command.is_one_of("CONFIG EVAL EVAL_RO HELLO INFO"))
     }
 
-    /// Whether the request or the check picks one of these names from the server's own report.
+    /// Whether the request or the check asks the server for one of these names, as
+    /// `CONFIG GET maxclients` and `the field "maxclients" of the answer` do.
     pub(super) fn selects(&self, names: &[&str]) -> bool {
         if !self.is_about_server() {
             return false;

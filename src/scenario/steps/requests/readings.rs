@@ -43,9 +43,10 @@ pub(super) async fn read(
     timeout: Duration,
 ) -> StepResult<Vec<RequestAnswer>> {
     let may_be_absent = check.is_about_existence();
-    // A negative check, such as `does not contain`, must also see the logs of earlier runs. Only
-    // a negative comparison has a positive form.
-    let needs_earlier_logs = check.comparison.positive_form().is_some();
+    // `the log of Redis does not contain "error"` must also search the logs of earlier runs.
+    // Otherwise a restart would make it pass. Only a negated comparison has a positive form.
+    let is_negated = check.comparison.positive_form().is_some();
+    let needs_earlier_logs = is_negated;
 
     match reading {
         Reading::Object(name) => Ok(vec![read_object(world, name, may_be_absent)?]),
@@ -105,10 +106,10 @@ async fn read_redis_logs(
 
     let mut answers = Vec::new();
     for instance in &instances {
-        let runs =
+        let logs_of_runs =
             if needs_earlier_logs { followed_logs(world, instance).await? } else { Vec::new() };
-        let current_log = read_redis_log(world, instance, runs.len()).await?;
-        answers.push(prepend_earlier_runs(current_log, &runs));
+        let current_log = read_redis_log(world, instance, logs_of_runs.len()).await?;
+        answers.push(prepend_earlier_runs(current_log, &logs_of_runs));
     }
     answers.extend(missing_message.as_deref().map(answer_for_missing_receivers));
     Ok(answers)
@@ -138,17 +139,20 @@ fn read_object(world: &World, name: &str, may_be_absent: bool) -> StepResult<Req
     let exists = manifests.objects.iter().any(|object| object.is_called(name));
     if !exists && may_be_absent {
         // A missing object has no line, so a violation points at the Redis container.
-        let place = world.stage.place_of_field("");
+        let whole_container = "";
+        let place = world.stage.place_of_field(whole_container);
         let typo_hint = doubt_about_name(&manifests, name);
         return Ok(answer_for_absence(format!("object {name}"), place, typo_hint));
     }
-    // A mutant is a deliberate mistake that a run puts into the manifests. If an object is missing
-    // under a mutant, that is a violation and not a mistyped name.
+    // A mutant is a deliberate mistake that is put into the manifests, to test that the scenario
+    // notices it. The mutant may have removed the object, so that is a violation and not a mistyped
+    // name. `mutated` alone is not enough, because it is also true without a mutant.
     let is_under_mutant = world.mutated() && world.stage.case.mutant.is_some();
     if !exists && is_under_mutant {
         return Err(Failure::violated(format!("the manifests have no object {name}")));
     }
 
+    // In any other case, `find_unique` reports a name that matches no object or several.
     let objects: Vec<&Object> = manifests.objects.iter().collect();
     names::find_unique("object", name, &objects).map(answer_for_object)
 }
@@ -234,33 +238,36 @@ fn suspected_typo_in_path(path: &Path) -> Option<String> {
     )
 }
 
-/// Returns the logs that were collected in the background during the scenario, one for each run.
-/// They come from the instance's pod, and from pods of the same workload that have since been
-/// replaced under another name.
+/// Returns the logs that were collected in the background during the scenario, one for each run of
+/// this instance.
+///
+/// A Deployment replaces a pod under another name, so the logs cannot be chosen by the name of the
+/// instance's pod. Instead, all logs of the workload are taken, except those of its other live
+/// pods.
 async fn followed_logs(
     world: &mut World,
     instance: &ServerInstance,
 ) -> StepResult<Vec<FollowedLog>> {
     let workload = &instance.server.id.workload;
     let target = world.stage.target().await?;
-    let mut other_pods = pods_of(target.as_ref(), workload).await?;
-    other_pods
+    let mut other_live_pods = pods_of(target.as_ref(), workload).await?;
+    other_live_pods
         .retain(|pod| pod["metadata"]["name"] != instance.container.pod && !is_terminating(pod));
 
     Ok(earlier_logs::for_workload(world, workload, |run| {
-        let is_of_other_pod = other_pods.iter().any(|pod| pod["metadata"]["name"] == run.pod);
+        let is_of_other_pod = other_live_pods.iter().any(|pod| pod["metadata"]["name"] == run.pod);
         run.container == instance.container.container && !is_of_other_pod
     }))
 }
 
 /// Prepends the logs of the runs that the current log does not contain.
-fn prepend_earlier_runs(current: RequestAnswer, runs: &[FollowedLog]) -> RequestAnswer {
+fn prepend_earlier_runs(current: RequestAnswer, logs_of_runs: &[FollowedLog]) -> RequestAnswer {
     let mut earlier_texts: Vec<_> =
-        runs.iter().map(|run| String::from_utf8_lossy(&run.bytes)).collect();
+        logs_of_runs.iter().map(|run| String::from_utf8_lossy(&run.bytes)).collect();
     earlier_texts.retain(|text| !current.text.contains(text.trim()));
     let text = earlier_texts.concat() + &current.text;
 
-    let truncation_reason = runs.iter().find_map(|run| run.truncation_reason.as_ref());
+    let truncation_reason = logs_of_runs.iter().find_map(|run| run.truncation_reason.as_ref());
     let incomplete_reason = truncation_reason.map(|reason| {
         format!("a part of the log is missing: {reason}; check the log in an earlier step")
     });
@@ -270,8 +277,11 @@ fn prepend_earlier_runs(current: RequestAnswer, runs: &[FollowedLog]) -> Request
     }
 }
 
-/// Reads the output of one Redis, and its `logfile` if it has one. If that file cannot be read, or
-/// covers fewer starts than `run_count`, the answer is marked as incomplete.
+/// Reads the output of one Redis, and its `logfile` if it has one.
+///
+/// The answer is marked as incomplete if that file cannot be read, or if a restart has lost a part
+/// of it. The latter shows as fewer starts in the log than `run_count`, the number of runs that the
+/// log must cover. That is 0 if the check needs no earlier runs.
 async fn read_redis_log(
     world: &mut World,
     instance: &ServerInstance,
@@ -374,20 +384,23 @@ async fn read_workload_log(
         place: Some(workload.object.place.clone()),
         kind: AnswerKind::Log,
     };
-    let runs = earlier_logs::for_workload(world, &workload.object.key(), |run| {
+    let logs_of_runs = earlier_logs::for_workload(world, &workload.object.key(), |run| {
         needs_earlier_logs && run.container == container
     });
-    Ok(prepend_earlier_runs(source.text_answer(AnswerStatus::Result, &text), &runs))
+    Ok(prepend_earlier_runs(source.text_answer(AnswerStatus::Result, &text), &logs_of_runs))
 }
 
 /// Returns the log of a container, preceded by its log from before the last restart, if any.
 async fn container_log(target: &dyn Target, container: &ContainerRef) -> StepResult<String> {
-    let is_of_previous_run = true;
-    let previous = match target.logs(container, is_of_previous_run).await {
+    // The values for the flag of `Target::logs` that asks for the previous run.
+    const PREVIOUS_RUN: bool = true;
+    const CURRENT_RUN: bool = false;
+
+    let previous = match target.logs(container, PREVIOUS_RUN).await {
+        // The container has not restarted.
         Err(TargetError::Missing(_)) => Vec::new(),
         result => result?,
     };
-    let is_of_previous_run = false;
-    let current = target.logs(container, is_of_previous_run).await?;
+    let current = target.logs(container, CURRENT_RUN).await?;
     Ok(String::from_utf8_lossy(&[previous, current].concat()).into_owned())
 }

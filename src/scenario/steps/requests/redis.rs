@@ -52,8 +52,9 @@ pub(super) struct RedisRequest {
     pub(super) command: StepCommand,
     pub(super) addressee: Addressee,
     login: LoginOverride,
-    /// Whether the step expects an error. The command is then sent under its usual name, even if
-    /// `rename-command` has given it another one.
+    /// Whether the next step expects an error. Usually, a command that `rename-command` has renamed
+    /// is sent under its new name. But a step that expects `FLUSHALL` to be refused must send that
+    /// very name.
     pub(super) expects_refusal: bool,
 }
 
@@ -73,7 +74,8 @@ pub(super) struct RedisCall {
     connection: ConnectionUse,
     /// Whether the call follows `MOVED`, as a cluster client does.
     follows_redirects: bool,
-    /// Whether the step tests the login or the connection, and not the command itself.
+    /// Whether the step tests the login or the connection, and not the command itself, as a `GET`
+    /// without a password does.
     is_probe: bool,
 }
 
@@ -89,7 +91,7 @@ pub(super) struct Receiver {
     pub(super) limits: Limits,
 }
 
-/// The receivers that an addressee stands for.
+/// The receivers that an addressee stands for: a Service, or Redis or Sentinel instances.
 struct ReceiverSet {
     running: Vec<Receiver>,
     /// Describes the receivers that should be running and are not.
@@ -110,7 +112,8 @@ enum ConnectionUse {
     ResumeLastWrite,
 }
 
-/// A series of writes to one addressee. On a Cluster they may reach several shards.
+/// Consecutive writes to one addressee, which a single `WAIT` covers. On a Cluster they may reach
+/// several shards, and the `WAIT` then goes to each of them.
 struct WriteSeries {
     addressee: Addressee,
     /// The index of the step that sent the last write.
@@ -132,7 +135,7 @@ impl RedisRequest {
         check: Option<&StepCheck>,
     ) -> StepResult<Self> {
         let command: StepCommand = line.parse().map_err(Failure::broken)?;
-        // A check that only sets an upper limit on the number of errors does not expect any.
+        // `none of the answers is an error` also compares with an error, but does not expect one.
         let expects_refusal = check.is_some_and(|check| {
             matches!(check.comparison, CheckComparison::Error(_)) && !check.forbids_a_status()
         });
@@ -162,6 +165,8 @@ impl RedisRequest {
             _ => None,
         };
 
+        // A `WAIT` goes to the servers of the last write, on the connections that are still open.
+        // But if the step expects Redis to refuse it, it is sent like any other command.
         let is_wait =
             self.command.scope() == Some(CommandScope::LastWrite) && !self.expects_refusal;
         let ReceiverSet { running, missing_message } = if is_wait {
@@ -210,7 +215,9 @@ impl RedisRequest {
     /// Whether the step tests the login or the connection, and not the command itself.
     fn is_probe(&self) -> bool {
         match &self.login {
+            // The step says `without a password`.
             LoginOverride::As { password: None, .. } => true,
+            // The step says `with the password "…"`, and names no user.
             LoginOverride::As { user: None, .. }
                 if self.command.is_one_of(LOGIN_PROBE_COMMANDS) =>
             {
@@ -262,6 +269,9 @@ impl RedisRequest {
             receivers(world, &self.addressee, timeout).await?;
         let mut running: Vec<Receiver> =
             instances.into_iter().map(|instance| self.instance_receiver(instance)).collect();
+        // In a Cluster, `the master` stands for one master in each shard. A command that acts on a
+        // server, such as `CONFIG SET`, goes to all of them, and so does a command for each key.
+        // Any other command is sent once.
         let needs_one_master = self.addressee == Addressee::Master
             && !is_for_each_key
             && self.command.scope() != Some(CommandScope::Server);
@@ -269,7 +279,8 @@ impl RedisRequest {
             return Ok(ReceiverSet { running, missing_message });
         }
 
-        // Only the first master gets the command.
+        // Only the first master gets the command. If the others could answer differently, as they
+        // do to `DBSIZE`, the report lists them as not checked.
         let other_masters = running.split_off(1);
         if !other_masters.is_empty() {
             let first = &running[0];
@@ -291,7 +302,10 @@ impl RedisRequest {
     /// Returns the receiver for a Redis or a Sentinel. If the server answered the last poll, it
     /// gets long timeouts.
     fn instance_receiver(&self, instance: ServerInstance) -> Receiver {
-        // In `CONFIG GET name` and `CONFIG SET name …`, the third word names the setting.
+        // A failure points to the line of the setting that the command is about. In
+        // `CONFIG GET name` and `CONFIG SET name …`, the third word names it. For any other
+        // command, its own name is tried. If there is no such setting, the line is that of the
+        // container.
         let setting_position = if self.command.is_one_of("CONFIG") { 2 } else { 0 };
         let setting = self.command.words().into_iter().nth(setting_position).unwrap_or_default();
         let limits = if instance.is_responsive { Limits::PATIENT } else { Limits::default() };
@@ -322,7 +336,8 @@ impl RedisRequest {
         let has_no_key = match reply.answer {
             traffic::Answer::Value(keys) => keys.array().is_some_and(<[_]>::is_empty),
             traffic::Answer::Refused(error) => {
-                error.contains("no key arguments") || words.len() == 1
+                let has_no_arguments = words.len() == 1;
+                error.contains("no key arguments") || has_no_arguments
             }
             traffic::Answer::Unknown(_) => false,
         };
@@ -365,11 +380,11 @@ impl RedisRequest {
             _ => None,
         };
         // There are no flags if Redis refuses `COMMAND`, or if only the subcommands have flags. The
-        // command may then be a write.
+        // command may then be a write, unless it is a report about the server, such as `CONFIG`.
         let flags_allow_write =
             flags.is_none_or(|flags| flags.is_empty() || flags.contains(&"write".into()));
-        Ok(self.command.is_one_of(SCRIPT_COMMANDS)
-            || (flags_allow_write && !self.command.is_report()))
+        let is_script = self.command.is_one_of(SCRIPT_COMMANDS);
+        Ok(is_script || (flags_allow_write && !self.command.is_report()))
     }
 
     /// Adds this write to the current series, or starts a new series. Returns the servers of the
@@ -541,7 +556,8 @@ impl RedisCall {
             ConnectionUse::KeepForWait(_) => SessionMode::Keep(address.clone()),
             ConnectionUse::ResumeLastWrite => SessionMode::Resume(address.clone()),
         };
-        // Only a scan that starts at its first page is continued to the end.
+        // If the client knows which word of a `SCAN` is the cursor, it fetches all pages. That is
+        // wanted only for a scan that starts with the cursor 0.
         let cursor =
             if self.command.begins_at_first_page() { self.command.cursor_position() } else { None };
         let request = CommandRequest {
@@ -600,11 +616,15 @@ impl RedisCall {
             CommandOutcome::Unknown(reason) => {
                 Ok(source.text_answer(AnswerStatus::NoAnswer, &reason))
             }
+            // The connection of the last write is gone, so a `WAIT` has nothing to count.
             CommandOutcome::SessionEnded => Err(no_write_before(&self.command)),
+            // The connection did not open. In the other cases of `NotSent` below, its handshake
+            // failed, for example at the login.
             CommandOutcome::NotSent(reason) if was_not_sent(&reason) => {
                 Ok(source.text_answer(AnswerStatus::NotSent, &reason))
             }
-            // As an ordinary error, this one would be mistaken for the refusal of a wrong password.
+            // A Redis without a password refuses every `AUTH`. If that were an ordinary error, a
+            // step that expects a wrong password to be refused would pass on an unprotected Redis.
             CommandOutcome::NotSent(error) if error.contains("without any password configured") => {
                 let failure = Failure::violated(format!("{} asks for no password", source.title));
                 Err(failure.pointing_to(source.place))
@@ -616,10 +636,14 @@ impl RedisCall {
         }
     }
 
-    /// Decides at which stage the request failed. If the step tests the login or the number of
-    /// connections, a refused login or connection counts as a refusal of the request itself.
+    /// Decides at which stage the request failed.
+    ///
+    /// A refused login or connection usually says nothing about the command. But it is the very
+    /// thing that a step asks about if it tests the login, or opens several connections to test
+    /// `maxclients`. It then counts as a refusal of the request itself.
     fn classify_error(&self, error: &str, connections: usize) -> ErrorOrigin {
-        // An error of Redis begins with its code in capitals.
+        // An error of Redis begins with its code in capitals, but a script may return any text.
+        // Anything else is an error of the connection.
         let is_from_redis =
             error.starts_with(char::is_uppercase) || self.command.is_one_of(SCRIPT_COMMANDS);
         let error_origin = if is_from_redis {

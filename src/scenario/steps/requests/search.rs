@@ -26,17 +26,20 @@ pub(super) fn contains(wanted: &str, actual: &SelectedValue, answer: &RequestAns
     let text = alias.unwrap_or(&value.text);
 
     let is_number = matches!(value.shape, Shape::Number) && alias.is_none();
-    // In a number, a search makes sense only for the number itself or for one that does not occur
-    // in it.
-    let is_other_number = !text.contains(wanted) && wanted.parse::<f64>().is_ok();
-    if is_number && text != wanted && !is_other_number {
+    // A search in a number is clear in two cases: 100 contains "100", and it does not contain "7".
+    // A search for "10" or for a word is probably a mistake in the step.
+    let is_same_number = text == wanted;
+    let is_unrelated_number = !text.contains(wanted) && wanted.parse::<f64>().is_ok();
+    let is_clear_search = is_same_number || is_unrelated_number;
+    if is_number && !is_clear_search {
         return Truth::unknown("it is a number; write: is, is at least, or is at most");
     }
     if matches!(value.shape, Shape::Flag) && wanted.parse::<bool>().is_err() {
         return Truth::unknown("it is a flag; write: is \"true\"");
     }
     if actual.name == "notify-keyspace-events" && alias.is_none() {
-        // Each letter is a class of events, and `A` is short for most of them.
+        // Each letter of this setting is a class of events, and their order does not matter. `A` is
+        // short for most classes, so `AKE` contains `Ex`.
         let classes = text.replace('A', "Ag$lshzxetd");
         return Truth::from(wanted.chars().all(|class| classes.contains(class)));
     }
@@ -50,6 +53,8 @@ pub(super) fn contains(wanted: &str, actual: &SelectedValue, answer: &RequestAns
     if text.contains(wanted) {
         return stands_alone(text, wanted, actual, kind);
     }
+    // The step may write YAML where the value is JSON, or the other way round. So both are compared
+    // again without their syntax: `type: NodePort` is found in `{"type": "NodePort"}`.
     for outline in outlines(actual, answer, wanted) {
         if contains_ignoring_syntax(&outline, wanted) {
             return stands_alone(&without_syntax(&outline), &without_syntax(wanted), actual, kind);
@@ -60,8 +65,9 @@ pub(super) fn contains(wanted: &str, actual: &SelectedValue, answer: &RequestAns
 
 /// Returns the value's alias if the search should use it instead of the value's text.
 ///
-/// An alias is a second spelling, such as a setting with its name in front, or the base64 of a
-/// Secret. It is searched only if `wanted` includes the name or equals the alias.
+/// An alias is a second spelling, such as `appendonly yes` for a setting with the value `yes`, or
+/// the base64 of a Secret. It is searched only if `wanted` includes the name of the setting or
+/// field, or equals the alias.
 fn requested_alias<'s>(wanted: &str, actual: &'s SelectedValue) -> Option<&'s str> {
     let alias = actual.value.alias.as_deref()?;
     let includes_name = !actual.name.is_empty() && wanted.contains(&actual.name);
@@ -96,8 +102,9 @@ fn outlines(actual: &SelectedValue, answer: &RequestAnswer, wanted: &str) -> Vec
         texts.push(actual.value.outline());
     }
 
-    // Defaults are searched only if the step asks for a value, as in `type: ClusterIP`. A search
-    // for a field's name alone must not find a field that the manifests do not write.
+    // Defaults are searched only if the step asks for a value: with its name, as in
+    // `type: ClusterIP`, or alone, as in `ClusterIP`. A search for a field's name alone must not
+    // find a field that the manifests do not write.
     if let AnswerKind::Object(object) = &answer.source.kind
         && actual.is_whole
     {
@@ -122,7 +129,8 @@ fn contains_ignoring_syntax(text: &str, wanted: &str) -> bool {
         return false;
     }
 
-    // Quotes and brackets around a word also say that it ends there.
+    // Quotes and brackets around a word also say that it ends there: `"web"` must not be found in
+    // `webhook`. A space in their place keeps that boundary.
     let start = if wanted.starts_with(is_syntax) { " " } else { "" };
     let end = if wanted.ends_with(is_syntax) { " " } else { "" };
     let padded_text = format!(" {} ", without_syntax(text));
@@ -136,6 +144,8 @@ fn is_syntax(letter: char) -> bool {
 
 /// Returns the words of YAML or JSON, with one space between them.
 fn without_syntax(text: &str) -> String {
+    // Keep the colon next to a quoted name, so that `"a":1` becomes `a: 1`. A lone `-` marks an
+    // item of a YAML list.
     let text = text.replace("\":", ": ");
     text.split(is_syntax).filter(|word| !["", "-"].contains(word)).collect::<Vec<_>>().join(" ")
 }
@@ -171,6 +181,8 @@ pub(super) fn vacuous_if_implied(
         ));
     }
 
+    // A user with `+@all` may run `FLUSHALL`, although its rules do not contain `+flushall`. A rule
+    // that begins with `-` would take commands away again.
     let allows_all_commands =
         kind.is_command("ACL|GETUSER") && text.contains("+@all") && !text.contains(" -");
     if allows_all_commands && (wanted.starts_with(['+', '@']) || StepCommand::is_known_name(wanted))
@@ -197,6 +209,8 @@ fn judge_failed_search(wanted: &str, actual: &SelectedValue, answer: &RequestAns
         );
     }
 
+    // The step may have written `Role: master` for `role:master`. But quotes or brackets around a
+    // single word, as in `"web"`, are meant exactly, so they are not ignored.
     let has_delimiters = wanted.starts_with(is_syntax) || wanted.ends_with(is_syntax);
     let may_differ_in_form = !has_delimiters || wanted.contains(':');
     if may_differ_in_form && begins_a_word(&normalized(text), &normalized(wanted)) {
@@ -210,6 +224,8 @@ fn judge_failed_search(wanted: &str, actual: &SelectedValue, answer: &RequestAns
         return Truth::unknown("contains has no wildcards; leave out the *, or write: matches");
     }
 
+    // A search for `aof_enabled:1` in the reply to `INFO memory` finds nothing, only because that
+    // section lacks the field. So the field itself is judged if no line has it.
     let field_name = wanted.split(':').next().unwrap_or(wanted);
     let names_a_field = wanted.contains([':', '_']) || lines::section_of(field_name).is_some();
     let is_whole_info = actual.is_whole && kind.is_command("INFO");
@@ -233,12 +249,14 @@ fn vacuous_if_empty(actual: &SelectedValue, answer: &RequestAnswer) -> Option<Tr
 
     let kind = &answer.source.kind;
     let reason = match (kind, answer.status) {
+        // The second pattern is a Job, whose log is its answer.
         (AnswerKind::Log, _) | (AnswerKind::Other, AnswerStatus::Exit(_)) => {
             "the log has no lines, so nothing was searched; let the program log to its output"
         }
         (_, AnswerStatus::Http(_)) => {
             "the body is empty, so nothing was searched; check the status, or write: is absent"
         }
+        // `redis-cli` prints an empty line for a key that does not exist.
         (AnswerKind::Script(_), _) if kind.is_command("GET HGET") => NOTHING_SEARCHED,
         _ if is_missing_key(answer) => NOTHING_SEARCHED,
         _ => return None,
@@ -269,6 +287,7 @@ fn match_value(glob: &Glob, value: &TypedValue, answer: &RequestAnswer) -> Truth
         Shape::List(items) | Shape::Set(items) => {
             Truth::combine_all(items.iter().map(item_matches).map(Truth::from))
         }
+        // For a map from Redis, such as a hash, the pattern could mean the names or the values.
         Shape::Map(_) if answer.reply.is_some() => {
             Truth::unknown("it is a map; compare a field of it, or send HKEYS or HVALS")
         }
@@ -287,7 +306,8 @@ fn looks_like_regex(pattern: &str) -> bool {
         || ["\\", "[0-9", "[a-", "[A-", ".+"].iter().any(|sign| pattern.contains(sign))
 }
 
-/// Whether a scalar within the value would match only if `.*` and `?` were wildcards too.
+/// Whether a text or a number within the value would match only if `.*` and `?` were wildcards too,
+/// as `page:7` would match `page:?`.
 fn needs_other_wildcards(pattern: &str, glob: &Glob, value: &TypedValue) -> bool {
     let lenient_glob = Glob::stars(&pattern.replace(".*", "*").replace('?', "*"));
     value.has_value_where(&|item| {

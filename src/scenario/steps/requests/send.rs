@@ -41,10 +41,11 @@ use std::{
 
 /// The maximum number of processes or pods that one step starts.
 const MAX_PROCESSES: usize = 100;
-/// A request that may wait less than this for a connection uses [`QUICK_CONNECT_MS`].
+/// If a request may wait less than this for a connection, each attempt to connect is limited to
+/// [`QUICK_CONNECT_MS`]. That is the case for a request that a check with `within` repeats.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The connect timeout of a request that is repeated: a packet to a pod that has gone gets no
-/// answer, and the next attempt may reach the new one.
+/// The short timeout for one attempt to connect. A packet to a pod that has gone gets no answer, so
+/// it is better to give up early: the next attempt may reach the new pod.
 const QUICK_CONNECT_MS: u64 = 2000;
 /// A repeated request fails after this many timeouts in a row.
 const MAX_TIMEOUTS: usize = 10;
@@ -60,10 +61,13 @@ pub(super) struct StepRequest {
     pub(super) repetition: Repetition,
 }
 
-/// The thing that a step sends, runs or reads. Its addressees are looked up again each time.
+/// The thing that a step sends, runs or reads. An addressee is looked up again each time that the
+/// action is performed, because another Redis may have become master.
 #[derive(Clone)]
 pub(super) enum RequestAction {
-    /// A call whose receiver is already known, with the workloads that must run for it.
+    /// An HTTP request, a call of a tool, a script on this machine or a Job. Its one receiver is
+    /// already known, so its leg is ready to be sent. The list has the workloads that must run for
+    /// it.
     Fixed(Box<Leg>, Vec<ObjectKey>),
     Redis(RedisRequest),
     /// A script to run in the containers that the addressee stands for.
@@ -149,7 +153,8 @@ impl StepRequest {
             }
         };
 
-        // A script on this machine reaches the deployment through forwarded ports.
+        // A script on this machine reaches the deployment through forwarded ports. They are updated
+        // first, because another Redis may have become master.
         if legs.iter().any(|leg| matches!(leg.call, RequestCall::Local(_))) {
             Box::pin(ports::poll_and_update_routes(world)).await?;
         }
@@ -160,7 +165,8 @@ impl StepRequest {
         }
         let target = world.stage.target().await?;
         self.watch_effect(world, &legs).await;
-        self.record_receivers(world, &workloads);
+        record_requested_workloads(world, &workloads);
+        self.record_stale_read(world);
 
         // While the legs are sent, Redis is polled if it may still be recovering from a fault.
         let poller = watch::RedisPoller::until_recovery(world);
@@ -171,12 +177,15 @@ impl StepRequest {
             world.stage.await_unless_start_fails(&workloads, sending).await?
         };
 
-        // Record the reasons why these answers may prove less than they seem to.
+        // Record why these answers may prove less than they seem to: a key may be mistyped, a
+        // cookie was not sent, or a program of this machine has answered in place of an image.
         keys::mark_empty_answers(world, &mut answers);
         cookies::qualify_pass(world);
-        stand_in::record_assumptions(world, &answers, None);
+        let no_check_yet = None;
+        stand_in::record_assumptions(world, &answers, no_check_yet);
 
-        // A key may expire between the scan and its command.
+        // A key may expire between the scan that found it and its command. Its answer, such as a
+        // `TTL` of -2, must not fail the check.
         if matches!(self.repetition, Repetition::EachKey(_)) {
             answers.retain(|answer| !says_no_such_key(answer));
         }
@@ -202,7 +211,8 @@ impl StepRequest {
         }
         let step_text = world.evidence().redactor().text(&step.value);
 
-        // Looking up the receivers of a Redis command polls Redis, unless the receiver is a
+        // The effect is the difference from the last poll of Redis, so that poll must be fresh.
+        // Looking up the receivers of a Redis command has just made one, unless the receiver is a
         // Service.
         let was_redis_just_polled = match &self.action {
             RequestAction::Redis(request) => !matches!(request.addressee, Addressee::Service(_)),
@@ -214,25 +224,16 @@ impl StepRequest {
         watch::begin_watched_action(world, &step_text);
     }
 
-    /// Records which workloads get the request, and whether it reads from replicas that have not
-    /// synchronised since a fault.
-    fn record_receivers(&self, world: &mut World, workloads: &[ObjectKey]) {
-        for workload in workloads {
-            world
-                .fault_timeline
-                .request_steps
-                .entry(workload.clone())
-                .or_default()
-                .insert(world.step_index);
-        }
-
+    /// Records whether the request reads from a replica that has not synchronised since a fault.
+    /// The report then gets a caveat, because that replica may lack its master's data.
+    fn record_stale_read(&self, world: &mut World) {
         if let RequestAction::Redis(request) = &self.action
             && let Some(run) = &world.engine.run
             && may_read_data_of_replicas(request)
         {
             let first_step = 0;
-            let is_recovering =
-                world.fault_timeline.has_hit_redis_since(first_step) && !run.has_lasting_fault();
+            let had_fault = world.fault_timeline.has_hit_redis_since(first_step);
+            let is_recovering = had_fault && !run.has_lasting_fault();
             world.fault_timeline.has_read_stale_replica =
                 is_recovering && run.view().replicas().any(|(_, replica)| !replica.link_up);
         }
@@ -256,6 +257,8 @@ impl StepRequest {
         } else {
             return Ok(());
         }
+        // If a backup is restored next, the data must come from that backup, and not from a
+        // snapshot that Redis still has.
         Box::pin(backup::replace_snapshots_after_deletion(world)).await
     }
 
@@ -288,6 +291,8 @@ impl StepRequest {
             for leg in legs {
                 require_no_series_of_timeouts(&answers)?;
 
+                // Only the first round waits for a connection. In later rounds the deadline has
+                // already passed, so there is a single attempt.
                 let may_wait = round == 0 && !matches!(leg.call, RequestCall::Missing(_));
                 let deadline = if may_wait { started_at + timeout } else { started_at };
                 // The copies of a Redis command form one batch, because their connections must be
@@ -302,6 +307,14 @@ impl StepRequest {
             }
         }
         Ok(answers)
+    }
+}
+
+/// Records that the current step sends a request to these workloads.
+fn record_requested_workloads(world: &mut World, workloads: &[ObjectKey]) {
+    for workload in workloads {
+        let steps = world.fault_timeline.request_steps.entry(workload.clone()).or_default();
+        steps.insert(world.step_index);
     }
 }
 

@@ -15,14 +15,20 @@ const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECA
 /// Begins each report of the watcher. The rest of the line is an error of Redis or an exit code.
 /// For an empty reply, the rest is empty.
 const REPORT_MARKER: &str = "redis-conformance-saw:";
-/// The report that is written if the container lacks the tools that the watcher needs.
+/// The report for a `redis-cli` that ran without the watcher, for example because the container
+/// lacks the tools that the watcher needs.
 const UNWATCHED_REPORT: &str = "unwatched";
 /// The script of the watcher. It runs its arguments as a command, and passes on that command's
 /// output and exit code. [`prelude`] fills in the placeholders `MARK` and `CODES`.
 ///
 /// `tee` copies the output to `sed`, which reports an empty first line and each line that begins
 /// with an error code. `case` then reports a failed exit, except for the code 141, which means a
-/// closed pipe. All reports go to file descriptor 9.
+/// closed pipe. The file descriptors are:
+///
+/// * 6: the real standard output.
+/// * 7: carries the exit code out of the pipe, into `code`.
+/// * 8: the unchanged copy of the output, on its way to 6.
+/// * 9: the reports. [`prelude`] points it at standard error, where `2>/dev/null` cannot hide them.
 const WATCHER_SCRIPT: &str = r#"exec 6>&1; code=$({ { { "$@"; echo $? >&7; } | tee /dev/fd/8 | LC_ALL=C sed -n -E -e "1s/^\$/MARK/p" -e "s/^(.error. |error:.|ERROR,.)?((CODES) )/MARK\2/p" >&9; } 8>&1 | cat >&6; } 7>&1); case $code in 0|141) ;; *) echo "MARK$code" >&9 ;; esac; exit $code"#;
 /// With one of these arguments, `redis-cli` runs until `timeout` stops it.
 const ENDLESS_ARGUMENTS: [&str; 8] = [
@@ -66,7 +72,7 @@ pub(super) fn is_error_of_redis(line: &str) -> bool {
         .is_some_and(|(first_word, _)| ERROR_CODES.split(' ').any(|code| code == first_word))
 }
 
-/// Whether the output of one program goes to another.
+/// Whether the output of one program goes to another, through `|`, backticks or `$(…)`.
 fn has_pipe(script: &str) -> bool {
     script.replace("||", "").contains(['|', '`']) || script.contains("$(")
 }
@@ -78,12 +84,15 @@ fn needs_watcher(script: &str) -> bool {
     let has_background_job =
         script.replace("&&", "").replace(">&", "").replace("&>", "").contains('&');
     let would_be_disturbed = has_background_job || script.contains("command -v");
+    // A script such as `until redis-cli PING | grep PONG` expects errors while it waits.
     let expects_failure = ["until ", "while !", "PONG"].iter().any(|word| script.contains(word));
     if !StepCommand::calls_redis_cli(script) || would_be_disturbed || expects_failure {
         return false;
     }
 
-    let discards_output = script.replace("2>", "").contains('>') && !script.contains("||");
+    // `redis-cli SET a 1 >/dev/null` hides an error too, unless the script handles it with `||`.
+    let redirects_output = script.replace("2>", "").contains('>');
+    let discards_output = redirects_output && !script.contains("||");
     has_pipe(script) || discards_output
 }
 
@@ -98,12 +107,15 @@ fn escapes_watcher(script: &str) -> bool {
 /// Whether the script's pipe or `$(…)` would have given the same output if `redis-cli` had printed
 /// an error.
 fn could_come_from_error(script: &str, output: &str) -> bool {
+    // A pipe that ends in `grep PONG`, or in the `done` of a loop that waits, ends well only if
+    // Redis has answered.
     let last_command = script.rsplit('|').next().unwrap_or(script);
     let awaits_success = words(last_command).any(|word| ["PONG", "OK", "done"].contains(&word));
     if !has_pipe(script) || awaits_success {
         return false;
     }
 
+    // An error is one or two lines for `wc`. For a `grep`, it gives no match or the count 0.
     let may_count_error_lines = script.contains("wc ") && ["1", "2"].contains(&output.trim());
     may_count_error_lines || is_empty_or_zero(output)
 }
@@ -180,6 +192,8 @@ pub(super) fn hidden_error(
         }
     }
 
+    // Other programs may fail unnoticed too: `cat missing.log | grep -c error` prints 0. That is
+    // suspicious only if the output says that nothing was found.
     if !is_empty_or_zero(output) {
         return None;
     }
@@ -197,7 +211,7 @@ fn report_in_line(line: &str) -> Option<&str> {
 
 /// Whether a line of standard error shows that `grep`, or a program in a pipe, has failed.
 fn is_hidden_failure(line: &str, script: &str) -> bool {
-    // For `ls`, a missing file is an answer.
+    // `ls dump.rdb | wc -l` asks whether the file exists, so for `ls` a missing file is no failure.
     let may_be_hidden = line.starts_with("grep:") || (has_pipe(script) && !line.starts_with("ls:"));
     may_be_hidden && FAILURE_MESSAGES.iter().any(|message| line.contains(message))
 }
@@ -210,7 +224,8 @@ fn problem_in_report(report: &str, script: &str, script_code: i32, output: &str)
             "the command may hide an error of redis-cli, which cannot be watched here".into()
         });
     }
-    if report.is_empty() {
+    let reply_was_empty = report.is_empty();
+    if reply_was_empty {
         let is_miscounted = script.contains("wc -l") && output.trim() == "1";
         return is_miscounted
             .then(|| "redis-cli prints an empty reply as one line, which wc has counted".into());
@@ -245,7 +260,8 @@ fn is_endless_argument(word: &str) -> bool {
     ENDLESS_ARGUMENTS.iter().any(|endless| endless.eq_ignore_ascii_case(word))
 }
 
-/// Whether the script runs `grep` for `OK`, or for this error.
+/// Whether the script runs `grep` for `OK`, or for this error. Such a script checks the outcome
+/// itself, as in `redis-cli GET a | grep NOAUTH`, and so hides nothing.
 fn searches_for(script: &str, error: &str) -> bool {
     let patterns = script.split("grep ").skip(1).filter_map(|rest| rest.split(" | ").next());
     patterns.flat_map(words).any(|word| word == "OK" || names_error(word, error))

@@ -57,16 +57,19 @@ impl ReplacedImage {
         let stand_in_assumptions =
             applied.assumed.iter().filter(|assumption| assumption.kind == AssumptionKind::StandIn);
         // The subject of such an assumption may be a setting that was turned off for the stand-in.
-        let mut turned_off: Vec<String> =
+        // Other subjects do no harm in this list, because it is only searched for settings.
+        let mut settings_turned_off: Vec<String> =
             stand_in_assumptions.map(|assumption| assumption.subject.clone()).collect();
+        // Before Redis 7, any `bind` turns protected mode off, while the setting still reads `yes`.
+        // The stand-in imitates that with `--protected-mode no`.
         let is_before_version_7 = container.image.major().is_some_and(|major| major < 7);
         let default_if_unset = false;
         if is_before_version_7 && server.config.is_on("protected-mode", default_if_unset) {
-            turned_off.push("protected-mode".to_owned());
+            settings_turned_off.push("protected-mode".to_owned());
         }
 
         Some(Self {
-            settings_turned_off: turned_off,
+            settings_turned_off,
             runs_other_version: applied.other_version(&image_name).is_some(),
             may_run_later_version: applied.may_run_later_version(&image_name),
             name: image_name,
@@ -79,6 +82,8 @@ impl ReplacedImage {
         let remedy =
             "run with access to the registry, or name a program under `images:` in the config file";
         let text = format!("the stand-in for {} {difference}; {remedy}", self.name);
+        // The topic `Version` lasts only for the current step. So a difference that hinders excuses
+        // a failure of this step alone, while one that decides applies to the whole scenario.
         let topic = if effect == VerdictEffect::Hinders {
             VerdictTopic::Version
         } else {
@@ -104,7 +109,8 @@ impl ReplacedImage {
                 return is_unknown_to_stand_in
                     .then(|| self.assumption(VerdictEffect::Decides, &format!("lacks {setting}")));
             }
-            if self.settings_turned_off.contains(&setting) && !answer.text.contains("yes") {
+            let is_reported_as_off = !answer.text.contains("yes");
+            if self.settings_turned_off.contains(&setting) && is_reported_as_off {
                 return Some(
                     self.assumption(VerdictEffect::Decides, &format!("runs without {setting}")),
                 );
@@ -142,7 +148,9 @@ impl ReplacedImage {
         let tag = self.image.tag.as_deref().unwrap_or_default();
         let numbers_in_tag =
             VersionPrecision::numbers_in(tag.split('-').next().unwrap_or_default());
+        // The tag `7.4` settles a check for `7` or `7.4`, but not one for `7.4.2`.
         let is_shown_by_tag = !self.runs_other_version && precision.numbers <= numbers_in_tag;
+        // If the stand-in passes "at least 7", so does an image that is not older.
         let minimum_holds_for_image = precision.is_minimum && !self.may_run_later_version;
 
         let pass_counts = is_shown_by_tag || minimum_holds_for_image;

@@ -65,7 +65,8 @@ pub(super) fn add_for_status(failure: Failure, answer: &RequestAnswer, expected:
     let outcome = match answer.status {
         AnswerStatus::Http(status) => format!("returns status {status}"),
         AnswerStatus::Exit(code) => format!("exits with {code}"),
-        // The reply is not an error, but says that the command did not achieve its aim.
+        // `Result` is a reply that is not an error. If it still fails a check for success, Redis
+        // has declined the command, as when `SET … NX` returns nil.
         AnswerStatus::Result if expected == "a success" => "is declined".to_owned(),
         AnswerStatus::Result => "succeeds".to_owned(),
         AnswerStatus::Error(_) | AnswerStatus::PrintedError(_) => match error_code(answer) {
@@ -149,6 +150,7 @@ fn quotable_value(
     let kind = &answer.source.kind;
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret")
         || mentions(&actual.name, ALL_SECRET_KINDS);
+    // A list or a map may have a password anywhere inside, whatever its own name is.
     let is_harmless_object =
         kind.document().is_some_and(|object| KINDS_WITHOUT_SECRETS.contains(&object.kind()));
     let may_contain_secret = actual.value.has_parts() && !is_harmless_object;
@@ -160,6 +162,7 @@ fn quotable_value(
     if text.chars().count() > MAX_VALUE_CHARS {
         return None;
     }
+    // A setting is shown in quotation marks, with the text that Redis has reported.
     if matches!(kind, AnswerKind::Setting(_)) {
         return Some(format!("{:?}", redactor.text(&answer.text)));
     }
@@ -190,6 +193,8 @@ fn describe_difference(check: &StepCheck, is_present: bool, value: Option<&str>)
 
 /// Describes the expectation of a check without its field, such as `at most 2`.
 pub(super) fn describe_expectation(check: &StepCheck) -> String {
+    // A reading is something that the step looks up itself, such as a setting, a log or a file, as
+    // opposed to the answer to an earlier request.
     let is_reading = matches!(check.subject, CheckSubject::Reading(_));
     let noun = if is_reading || check.part != AnswerPart::Whole { "a text" } else { "an answer" };
     match &check.comparison {

@@ -27,8 +27,8 @@ pub(super) struct TypedValue {
 pub(super) enum Shape {
     /// Nil in Redis, or null in JSON.
     Nothing,
-    /// `true` or `false` in JSON. A yes-or-no value of Redis is a `Text` or a `Number` instead, and
-    /// `ValueMeaning::choices` lists its possible values.
+    /// `true` or `false` in JSON. A setting of Redis such as `yes` is a `Text` instead, and a reply
+    /// such as 1 is a `Number`.
     Flag,
     Number,
     Text,
@@ -60,6 +60,7 @@ impl TypedValue {
             Ok(json @ (Json::Array(_) | Json::Object(_) | Json::Null)) => {
                 Self::new(Self::from_json(&json).shape, text)
             }
+            // A body such as `"ok"` also counts as equal to `ok`, without its quotes.
             Ok(Json::String(inner)) => Self { alias: Some(inner), ..Self::text(text) },
             _ => Self::text(text),
         }
@@ -89,8 +90,9 @@ impl TypedValue {
             }
         };
 
-        // The entries of a stream may be nested at any depth. Within an entry, names and values
-        // alternate.
+        // `XRANGE` returns a list of stream entries, and `XREAD` nests such lists further. So the
+        // layout `Entries` is passed down until it reaches an entry, `[id, [name, value, …]]`. The
+        // inner list of that entry has the layout `Pairs`.
         let child_layout = match layout {
             Some(ReplyLayout::Entries) if is_stream_entry(children) => Some(ReplyLayout::Pairs),
             Some(ReplyLayout::Entries) => layout,

@@ -31,9 +31,12 @@ pub(super) fn for_setting(name: &str, comparison: &CheckComparison) -> Vec<Strin
 
     let numbers = numbers_around(&compared, meaning.unit, SuffixConvention::Redis);
     let mut candidates: Vec<String> = numbers.iter().map(u64::to_string).collect();
+    // The step's own values are wrong for a negative check such as `is not`. Redis writes an amount
+    // without a space, as in `100mb`.
     for value in compared {
         candidates.push(if value.is_number { value.text.replace(' ', "") } else { value.text });
     }
+    // A setting that can be off, such as `maxmemory 0`, is tried both off and on.
     if let AbsenceMarker::Unset(turned_off) = meaning.absence_marker {
         candidates.push(turned_off.to_owned());
         candidates.push(value_that_turns_on(name, meaning).to_owned());
@@ -90,18 +93,21 @@ pub(super) fn for_field(
     ]);
 
     if let Some(current) = current {
+        // `discriminant` compares only the JSON types.
         candidates.retain(|candidate| discriminant(candidate) == discriminant(current));
     }
     candidates.into_iter().map(Some).chain([None]).collect()
 }
 
-/// Returns the candidates for a field that follow from one text of the comparison.
+/// Returns the candidates for a field that follow from one text of the comparison. A check that
+/// forbids the text gets a value with it, and a check that requires it gets a value without it.
 fn candidates_from_text(
     text: &str,
     current: Option<&Json>,
     comparison: &CheckComparison,
 ) -> Vec<Json> {
     let mut candidates = Vec::new();
+    // A text such as `true` or `3` may stand for a value of another JSON type.
     candidates.extend(serde_json::from_str::<Json>(text).ok());
     if let Some(current) = current
         && matches!(comparison, CheckComparison::Lacks(_))
@@ -124,6 +130,7 @@ fn candidates_from_text(
 /// Returns a string or a list with this text at its end; `None` for any other type.
 fn with_appended(current: &Json, text: &str) -> Option<Json> {
     match current {
+        // A text of whole lines, such as a config file, gets another line.
         Json::String(old) if old.ends_with('\n') => Some(json!(format!("{old}{text}\n"))),
         Json::String(old) => Some(json!(format!("{old}-{text}"))),
         Json::Array(items) => Some(items.iter().cloned().chain([json!(text)]).collect()),
@@ -151,9 +158,9 @@ fn compared_values(comparison: &CheckComparison) -> Vec<ExpectedValue> {
     }
 }
 
-/// Returns the nearest round number below and above each amount. The numbers have no suffix, so
-/// they count in `default_unit`. `suffixes` says whether an amount's suffix is read as in Redis or
-/// as in Kubernetes.
+/// Returns the nearest round number below and above each amount, such as 200 and 300 for 250. The
+/// numbers have no suffix, so they count in `default_unit`. `suffixes` says whether an amount's
+/// suffix is read as in Redis or as in Kubernetes.
 fn numbers_around(
     amounts: &[ExpectedValue],
     default_unit: ImplicitUnit,

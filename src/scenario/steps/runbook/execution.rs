@@ -60,6 +60,7 @@ pub(in crate::scenario::steps) async fn run_block(
     {
         return Err(refuse_user_data(name, folder));
     }
+    // The commands are kept to explain a failed restore later.
     restore::record_procedure(world, &block.text);
     let slow_snapshots = begin_fault(world, name, &block.text).await?;
 
@@ -68,7 +69,7 @@ pub(in crate::scenario::steps) async fn run_block(
     let runbook = Runbook::with_scope(std::env::temp_dir(), world.stage.scope_of_runbooks())
         .map_err(|error| Failure::broken(error.to_string()))?;
     let environment = block_environment(world, variables);
-    let running = async {
+    let execution = async {
         let result = runbook.run(block, target, directory, &environment, BLOCK_TIMEOUT).await;
         result.map_err(|error| Failure::broken(error.to_string()))
     };
@@ -76,8 +77,8 @@ pub(in crate::scenario::steps) async fn run_block(
     let was_redis_stopped = is_redis_stopped(world).await?;
     let files_before = project_files(world);
     let started_at = Instant::now();
-    let running = watch::RedisPoller::new(world).during(Box::pin(running));
-    let output = unless_known_fault_returns(world, block, Box::pin(running)).await?;
+    let watched_execution = watch::RedisPoller::new(world).during(Box::pin(execution));
+    let output = unless_known_fault_returns(world, block, Box::pin(watched_execution)).await?;
     slow_snapshots.end(world).await?;
 
     record_changed_files(world, name, &files_before);
@@ -123,8 +124,11 @@ fn refuse_user_data(name: &str, folder: &Path) -> Failure {
 /// Records that a fault begins with this script, and starts to watch Redis if it is running. If the
 /// script may take a backup, snapshots are slowed down until the caller ends the returned value.
 async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<SlowSnapshots> {
+    // `engine.run` tracks the running Redis. Without it there is nothing to watch, as when the
+    // block creates certificates before Redis starts.
     if world.engine.run.is_none() {
-        if world.stage.applied().is_ok() {
+        let are_manifests_applied = world.stage.applied().is_ok();
+        if are_manifests_applied {
             faults::record_fault_start(world, name);
         }
         return Ok(SlowSnapshots::default());
@@ -137,7 +141,8 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<
     let similar_event = None;
     world.inject_with(similar_event, async |_| Ok(())).await?;
     let slow_snapshots = SlowSnapshots::start_if_backup(world, script).await?;
-    // An "operation" is an action whose effect on Redis only polling can show.
+    // An operation is an action whose effect on Redis only polling can show. Mark the step as one
+    // first, because `begin_watched_action` reads that mark.
     watch::mark_operation(world);
     watch::begin_watched_action(world, name);
 
@@ -152,6 +157,7 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<
 fn may_delete_data(script: &str) -> bool {
     let deletes_keys_or_files =
         has_word(script, &["flushall", "flushdb", "del", "unlink", "rm", "mv"]);
+    // `kubectl delete -k`, `-f` or `namespace` may delete volume claims without naming them.
     let may_name_claims =
         has_word(script, &["-k", "-f", "--kustomize", "--filename", "ns", "namespace"])
             || ["pvc", "persistentvolume"].iter().any(|kind| script.contains(kind));
@@ -291,11 +297,12 @@ fn read_regular_file(path: &Path) -> Option<Vec<u8>> {
     if path.is_file() { std::fs::read(path).ok() } else { None }
 }
 
-/// Awaits a running block, but fails early if the block brings back a known fault of the manifests.
+/// Awaits a running block, but fails early if the block brings back a known mistake of the
+/// manifests.
 ///
-/// If the manifests cannot start, the run goes on with a repaired copy, or without a crashing
-/// exporter. A block that applies the user's own files undoes that. The failure then has the
-/// original fault as its cause.
+/// If the manifests cannot start, for example because of a wrong flag, the run goes on with a
+/// repaired copy, or without a crashing exporter. A block with `kubectl apply` applies the user's
+/// own files again and undoes that. The failure then has the original mistake as its cause.
 async fn unless_known_fault_returns<T>(
     world: &mut World,
     block: &Block,
@@ -304,8 +311,9 @@ async fn unless_known_fault_returns<T>(
     let stage = &mut world.stage;
     let has_known_fault = !stage.case.subject.starts.repaired_faults().is_empty()
         || !stage.left_out_exporters().is_empty();
-    // A block that applies no files may let Redis crash for a while. A mutant is a deliberate
-    // mistake that the run has put into the manifests.
+    // A block that applies no files cannot bring the mistake back, and may let Redis crash for a
+    // while on purpose. With a mutant, which is a deliberate mistake of the run, a crash need not
+    // come from the user's files either.
     let applies_files = block.text.split_whitespace().any(|word| word == "apply");
     if !applies_files || stage.case.mutant.is_some() {
         return running.await;
@@ -373,6 +381,8 @@ fn require_fair_run(
     location: &Place,
     user_data_folders: &[PathBuf],
 ) -> StepResult {
+    // These folders are mounted read-only for the block, so this error means that it has tried to
+    // write to one.
     if let Some(folder) = user_data_folders.first()
         && output.stderr.contains("Read-only file system")
     {
@@ -393,6 +403,7 @@ fn require_fair_run(
 fn require_named_workloads_may_start(stage: &ScenarioStage, command: &[String]) -> StepResult {
     let not_started = stage.not_started_by_config();
     for (previous, word) in command.iter().zip(command.iter().skip(1)) {
+        // The words after `--` are a command within a container, and name no workload.
         if word == "--" {
             break;
         }
@@ -401,6 +412,7 @@ fn require_named_workloads_may_start(stage: &ScenarioStage, command: &[String]) 
             continue;
         }
 
+        // Both `deployment/shop` and `app=shop` name `shop`.
         let name = word.rsplit(['/', '=']).next().unwrap_or_default();
         for workload in not_started.iter().filter(|workload| workload.name == name) {
             stage.require_may_start(workload)?;
@@ -514,13 +526,14 @@ async fn explain_failure(
         return Ok(failure);
     };
     let data_directory = run.plan.redis.data.dir.as_str();
-    // Unless the error is about the data of Redis, the call may have failed for lack of a file.
+    // The call may have failed for lack of a file that only the real image has. An error about the
+    // data directory of Redis has no such excuse.
     if last_call.is_some_and(|call| !call.stderr.contains(data_directory)) {
         world.stage.assumptions.mark_topic(VerdictTopic::MissingFile);
     }
+    // A Sentinel enters TILT mode after a pause, and then takes no part in a failover. Poll once
+    // more to see that. If this machine has stalled too, the failure is inconclusive.
     run.poll().await?;
-    // A Sentinel in TILT mode takes no part in a failover. If this machine has stalled too, the
-    // failure is inconclusive.
     Ok(if run.saw_tilt() { unless_stalled(&run, failure) } else { failure })
 }
 

@@ -58,6 +58,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
 
     let name = format!("the runbook's {id}");
     run_block(world, &name, &block, &runbook_root(&path), &variables).await?;
+    // If the next check fails, it points at this block.
     blame::record_procedure(world, name, block.place);
     Ok(())
 }
@@ -107,6 +108,7 @@ async fn the_document_s_commands_are_carried_out(
 ) -> StepResult {
     let block = quoted_block(world, step)?;
     let password = master_password(world)?.unwrap_or_default();
+    // Register the password, so that it is redacted in the evidence.
     world.stage.evidence().secret(&password);
 
     let name = format!("the document's command of line {}", step.position.line);
@@ -130,8 +132,9 @@ fn quoted_block(world: &World, step: &gherkin::Step) -> StepResult<Block> {
         step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
     world.stage.trust().admit_script(&text).map_err(Failure::skipped)?;
 
-    let line = u64::try_from(step.position.line).unwrap_or_default();
-    let place = Place { line: line + 1, column: 0, ..world.stage.case.scenario.place.clone() };
+    let line_of_step = u64::try_from(step.position.line).unwrap_or_default();
+    let place =
+        Place { line: line_of_step + 1, column: 0, ..world.stage.case.scenario.place.clone() };
     Ok(Block { place, heading: String::new(), id: None, text, edits: Vec::new() })
 }
 
@@ -149,7 +152,8 @@ declare!(everything_is_deleted: InjectsFault);
 async fn everything_is_deleted(world: &mut World) -> StepResult {
     for master in world.every_master().await? {
         let reply = world.command(&master.endpoint, &["FLUSHALL"]).await;
-        // A refusal only keeps the scenario from being set up, so `unless` makes it a skip.
+        // A Redis that forbids `FLUSHALL` violates nothing, but the restore cannot be tested on it.
+        // `unless` turns the failure into a skip with this reason.
         reply.map_err(|failure| {
             failure.unless(Some("the data cannot be deleted to test a restore".into()))
         })?;
@@ -176,6 +180,7 @@ async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> StepResu
         .stage
         .exec_stdout(&container, &["cp", "/tmp/dump.rdb", &format!("{directory}/{file}")])
         .await?;
+    // The copy has replaced the snapshot that Redis had saved itself.
     world.premises.files_were_deleted = true;
     Ok(())
 }
@@ -186,6 +191,7 @@ async fn save_dump(world: &mut World, container: &ContainerRef) -> StepResult {
     let database = 0;
     let endpoint = world.endpoint(database).await?;
     let flags = procedure::cli_flags(&world.stage.redis()?.role.server, endpoint.port);
+    // The arguments after the second `sh`, which include the login, become `"$@"` of the script.
     let script = format!("exec redis-cli {flags} \"$@\" --rdb /tmp/dump.rdb");
     let mut command = vec!["sh", "-c", &script, "sh", "--no-auth-warning"];
     if let Some(user) = &endpoint.username {

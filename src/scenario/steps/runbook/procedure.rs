@@ -61,9 +61,11 @@ declare!(the_procedure_is_carried_out: MayAddPods, MayAddObjects, RunsDocString)
 async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> StepResult {
     let mut block = quoted_block(world, step)?;
     let redis = world.stage.redis()?;
+    // Poll first, so that the variables name the current master.
     let run = world.steady_run().await?;
     run.poll().await?;
     let master = ServerInstance::from_member(&run, &run.master())?;
+    // `World` can reload the run only while nothing else holds it.
     drop(run);
 
     let dump_file = redis.role.server.config.value("dbfilename").unwrap_or("dump.rdb");
@@ -119,7 +121,7 @@ fn password_or_empty(endpoint: &Endpoint) -> String {
 }
 
 /// Returns a call of `redis-cli` that logs in with the password in this shell variable, unless the
-/// variable is empty.
+/// variable is empty. The result looks like `redis-cli -p 6379 ${PASSWORD:+-a "$PASSWORD"}`.
 fn cli_command(server: &Server, port: u16, variable: &str) -> String {
     format!("redis-cli {} ${{{variable}:+-a \"${variable}\"}}", cli_flags(server, port))
 }
@@ -191,7 +193,8 @@ async fn start_redis_from_backup(
     target.apply(std::slice::from_ref(&pod)).await?;
     let address = world.stage.address_of(&pod.key()).await.map_err(backup_not_tested)?;
 
-    // The file gets its final name only when it is complete, because that starts Redis.
+    // The backup arrives on standard input. It gets its final name only when it is complete,
+    // because the start script waits for that name.
     let copy_script =
         format!("head -c {} > /backup/part && mv /backup/part /backup/dump.rdb", backup.len());
     let container = ContainerRef { namespace, pod: pod.name().into(), container: "redis".into() };
@@ -216,7 +219,8 @@ declare!(the_restore_works: ChecksRestore);
 /// replaced, the scenario is not tested.
 #[then("the restore brings back every acknowledged write")]
 async fn the_restore_works(world: &mut World) -> StepResult {
-    check_restore(world, None).await
+    let failure_if_ignored = None;
+    check_restore(world, failure_if_ignored).await
 }
 
 declare!(the_restore_works_or_is_ignored: ChecksRestore);
@@ -259,7 +263,8 @@ async fn check_restore(world: &mut World, failure_if_ignored: Option<Failure>) -
         return qualify_complete_restore(world).await;
     }
 
-    let failure = if !comparison.is_lost() {
+    let is_partly_restored = !comparison.is_lost();
+    let failure = if is_partly_restored {
         Failure::violated(format!("the restore is incomplete: {comparison}"))
             .titled(&format!("after the restore, {}", comparison.summary()))
     } else if let Some(failure) = failure_if_ignored {
@@ -269,13 +274,15 @@ async fn check_restore(world: &mut World, failure_if_ignored: Option<Failure>) -
     };
     let location = match blame::last_procedure(world) {
         Some(procedure) => Some(procedure.place.clone()),
+        // Redis prefers its append-only file to a dump, so that setting is the likely cause.
         None => world.stage.place_of_setting(&["appendonly"]),
     };
     Err(failure.pointing_to(location))
 }
 
-/// Records how much a restore proves after which all writes are there. The scenario may pass only
-/// if the data was deleted or replaced before.
+/// Records how much it proves that all writes are there after a restore. A restore that does
+/// nothing gives the same result, so the scenario may pass only if the data was deleted or replaced
+/// before.
 async fn qualify_complete_restore(world: &mut World) -> StepResult {
     let run = world.run().await?;
     let has_flushed = world.premises.commands_may_flush;
@@ -287,14 +294,17 @@ async fn qualify_complete_restore(world: &mut World) -> StepResult {
         .all(|shard| shows_replaced_data(&shard.writes, has_flushed));
     world.require_premise(Premise::DataGone, world.premises.data_was_deleted || lost_later_writes);
     backup::qualify_restore(world);
+    // A restore is meant to lose the writes that came after the backup.
     world.premises.allows_loss = true;
+    // `World` can reload the run only while nothing else holds it.
     drop(run);
 
     Box::pin(later_loss::qualify_kept_writes(world)).await
 }
 
 /// Whether the outcomes of the writes after the backup show that the data of a shard was replaced.
-/// `has_flushed` says that one of the procedures has `FLUSHALL` or `FLUSHDB`.
+/// A streak is a series of writes with the same outcome. `has_flushed` says that one of the
+/// procedures has `FLUSHALL` or `FLUSHDB`; then any lost write is enough.
 fn shows_replaced_data(writes: &[WriteStreak], has_flushed: bool) -> bool {
     let is_lost = |streak: &WriteStreak| streak.outcome == WriteOutcome::Lost;
     // A failover alone loses the latest writes. Only a restore loses the earliest ones.

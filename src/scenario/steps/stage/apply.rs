@@ -25,6 +25,7 @@ impl ScenarioStage {
     /// Applies objects, and before them the namespaces and storage classes that they use and that
     /// do not exist. Scenarios that share an environment apply them only once.
     pub(crate) async fn apply(&mut self, objects: &[Object]) -> StepResult {
+        // Skip the scenario if Redis would start with settings that the run has made up.
         if self.set.is_some() {
             self.require_real_configuration()?;
         }
@@ -45,8 +46,11 @@ impl ScenarioStage {
     /// that both share.
     async fn apply_once(&mut self, objects: &[Object]) -> StepResult<Applied> {
         let Some(shared_result) = self.environments.applied(&self.case) else {
+            // This scenario has an environment of its own.
             return self.apply_with_prerequisites(objects).await;
         };
+
+        // The first scenario to get here applies its objects. The others wait for its result.
         let first_apply = shared_result.get_or_try_init(|| async {
             let applied = self.apply_with_prerequisites(objects).await?;
             Ok::<_, Failure>((objects.to_vec(), applied))
@@ -145,7 +149,8 @@ impl ScenarioStage {
             if is_scaled_to_zero(objects, owner) {
                 continue;
             }
-            // If Redis needs the container, no step can go on, and the first step gives the reason.
+            // If Redis needs the container, the first step fails and quotes the target's reason. A
+            // remark would only repeat it.
             let is_needed = needed_containers
                 .iter()
                 .any(|(workload, name)| workload == owner && name == container);
@@ -215,7 +220,7 @@ impl ScenarioStage {
     }
 
     /// Returns a Namespace object for each namespace that the objects use and that neither they nor
-    /// the cluster have.
+    /// the cluster have. Each is also recorded as an assumption, so the caller must apply them.
     pub(in crate::scenario::steps) async fn missing_namespaces(
         &mut self,
         objects: &[Object],
@@ -237,7 +242,7 @@ impl ScenarioStage {
     }
 
     /// Returns a StorageClass object for each class that a claim needs and that neither the objects
-    /// nor the cluster have.
+    /// nor the cluster have. Each is also recorded as an assumption, so the caller must apply them.
     async fn missing_storage_classes(&mut self, objects: &[Object]) -> StepResult<Vec<Object>> {
         let used: BTreeSet<&str> = claimed_storage_classes(objects).collect();
 

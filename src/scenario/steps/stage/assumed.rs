@@ -55,7 +55,8 @@ impl ScenarioAssumptions {
         push_new(&mut self.topics, topic);
     }
 
-    /// Forgets the topics that apply only to the step that marked them.
+    /// Forgets the topics that apply only to the step that marked them. For example, the stand-in's
+    /// other version may excuse the step that checks the version, but not the next one.
     pub(crate) fn begin_step(&mut self) {
         self.topics
             .retain(|topic| !matches!(topic, VerdictTopic::Version | VerdictTopic::MissingFile));
@@ -147,7 +148,8 @@ pub(crate) fn check_pass_against_assumptions(stage: &ScenarioStage) -> StepResul
 }
 
 /// Turns a violation into a skipped check if an assumption can explain it. Any other failure is
-/// returned unchanged.
+/// returned unchanged. If the failure is that Redis did not start, the topics of the steps do not
+/// count.
 pub(crate) fn check_failure_against_assumptions(
     stage: &ScenarioStage,
     failure: Failure,
@@ -180,6 +182,7 @@ fn topics_of_steps(stage: &ScenarioStage) -> Vec<VerdictTopic> {
     if case.injected_events().any(|event| event.spec().graceful) {
         topics.push(VerdictTopic::Stop);
     }
+    // Without an append-only file, the data survives a stop only if Redis saves as it ends.
     if topics.contains(&VerdictTopic::Stop) && !has_append_only_file(stage) {
         topics.push(VerdictTopic::LastSave);
     }
@@ -211,6 +214,7 @@ pub(crate) fn is_stand_in(stage: &ScenarioStage, applied: &Applied, image: &str)
 pub(crate) fn too_new_setting_assumptions(image: &str, server: &Server) -> Vec<Assumption> {
     let config = &server.config;
     let known_settings = config.names().filter(|name| config.unknown(name).is_none());
+    // In a line such as `sentinel resolve-hostnames yes`, the option is the first value.
     let sentinel_options = config
         .settings("sentinel")
         .iter()
@@ -254,7 +258,8 @@ pub(crate) fn assumptions_for_applied(
     let Ok(manifests) = stage.set() else { return assumptions };
     let Ok(roles) = stage.roles() else { return assumptions };
     let Ok(redis) = stage.redis() else { return assumptions };
-    // A scenario whose tags name a fault concerns only one Redis and the servers that belong to it.
+    // A generic scenario, whose tags name an event such as a deleted pod, tests one Redis. Only
+    // that Redis and its replicas and Sentinels count as servers there.
     let servers: Vec<&Server> = if stage.case.tagged_event().is_some() {
         peers(&roles, &redis.role).into_iter().map(|(server, _is_sentinel)| server).collect()
     } else {
@@ -277,6 +282,7 @@ pub(crate) fn assumptions_for_applied(
             assumptions.extend(object.ignored_fields());
         }
     }
+    // The written manifests are the user's own, without the objects that the run has generated.
     if let Ok(written_manifests) = stage.written_manifests() {
         let index = ObjectIndex::new(&written_manifests);
         for server in &servers {
@@ -300,13 +306,15 @@ fn ignored_application_fields(applied: &Applied, objects: &[Object]) -> Vec<Assu
             continue;
         }
         for assumption in object.ignored_fields_of_application() {
-            // A field that is decisive for the application can explain a failure that involves
-            // applications. It must not void a verdict about Redis alone.
-            if assumption.effect == VerdictEffect::Decides && assumption.topic == VerdictTopic::Any
-            {
+            // On a Redis, such a field would void every verdict. On an application, it only gets a
+            // second assumption, which can explain a failure that involves applications.
+            let would_void_every_verdict = assumption.effect == VerdictEffect::Decides
+                && assumption.topic == VerdictTopic::Any;
+            if would_void_every_verdict {
                 let hindering = Assumption { effect: VerdictEffect::Hinders, ..assumption.clone() };
                 assumptions.push(hindering.about(VerdictTopic::Applications));
             }
+            // `in_application` weakens the assumption, so that it voids no verdict about Redis.
             assumptions.push(assumption.in_application());
         }
     }
@@ -365,7 +373,8 @@ fn image_assumption(
         return Some(Assumption::new(AssumptionKind::StandIn, VerdictEffect::None, image, text));
     }
 
-    // Any other replacement of the image is a program that the user has chosen.
+    // `stand_ins` lists every replaced image, also those for which the user has chosen a program.
+    // Only the latter get here.
     if applied.stand_ins.contains(image) {
         let effect = if has_server_image(stage, container) {
             VerdictEffect::None
@@ -378,7 +387,12 @@ fn image_assumption(
     }
 
     let is_built = service.is_built() || BuiltImage::from_reference(image).is_some();
-    if !is_built || applied.without_program.iter().any(|left_out| left_out.owner == service.key()) {
+    if !is_built {
+        return None;
+    }
+    let is_left_out =
+        applied.without_program.iter().any(|left_out| left_out.owner == service.key());
+    if is_left_out {
         return None;
     }
     let assumption = stale_image_assumption(image);
@@ -413,8 +427,8 @@ fn stale_image_assumption(image: &str) -> Assumption {
     )
 }
 
-/// Returns the assumption for a Compose service with a `build`, whose `image` is named like an
-/// image that has a stand-in. The stand-in ran, and the Dockerfile was not used.
+/// Returns the assumption for a Compose service that has a `build` and also an `image` with a
+/// stand-in, such as `image: redis:7`. The stand-in ran, and the Dockerfile was not used.
 fn skipped_dockerfile_assumption(
     stage: &ScenarioStage,
     service: &Object,

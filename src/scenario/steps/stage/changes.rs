@@ -52,13 +52,15 @@ pub(super) fn between(original_manifests: &ManifestSet, applied: &[Object]) -> V
 
     let mut assumptions = Vec::new();
     for difference in &original_manifests.differences(&changed_manifests) {
-        // The assumptions about the settings describe this difference already.
+        // A changed setting also shows as a difference in `args` or in a ConfigMap. Report it only
+        // once, by the name of the setting.
         if !setting_assumptions.is_empty() && holds_settings(difference) {
             continue;
         }
         let kind =
             if is_removal(difference) { AssumptionKind::Removed } else { AssumptionKind::Added };
         let text = match difference.pointer.as_str() {
+            // An empty pointer stands for the whole object.
             "" => format!("the run added {}", difference.key),
             field => format!("the run changed {field} of {}", difference.key),
         };
@@ -146,6 +148,7 @@ fn changed_settings(
 }
 
 fn changed_setting(server: &Server, setting: &str) -> Assumption {
+    // Turning TLS on also changes `port`.
     let is_tls = setting.starts_with("tls-") || (setting == "port" && server.tls.is_some());
     let label = match setting {
         "requirepass" | "masterauth" => "password".to_owned(),
@@ -174,6 +177,7 @@ fn min_replicas_turned_off(written_value: &str) -> Assumption {
 /// ConfigMap or Secret.
 fn holds_settings(difference: &Difference) -> bool {
     let Difference { key, pointer, .. } = difference;
+    // The command under `exec` is that of a probe or a hook, and has no settings.
     let is_command = pointer.split('/').any(|part| part == "args" || part == "command")
         && !pointer.contains("/exec/");
     let is_config = ["ConfigMap", "Secret"].contains(&key.kind.as_str()) && !pointer.is_empty();
@@ -199,6 +203,7 @@ fn name_in_report(difference: &Difference) -> &str {
     match (key.kind.as_str(), pointer.as_str()) {
         ("NetworkPolicy", _) => "policy",
         ("PersistentVolumeClaim", "") => "claim",
+        // Any difference in a Secret, and a whole object of another kind, is named by the kind.
         (kind @ "Secret", _) | (kind, "") => kind,
         _ if holds_settings(difference) => "settings",
         _ => field_name(pointer),

@@ -57,7 +57,8 @@ impl ScenarioStage {
             .every(Duration::from_secs(1))
             .met("a program that does not start", poll);
 
-        // `watched(drop, …)` hides a wait from the progress display.
+        // The progress display should show only the caller's `wait`. `watched` sends the progress
+        // of a wait to a callback, and `drop` as the callback discards it.
         let blocked = tokio::select! {
             biased;
             result = wait => return result,
@@ -68,7 +69,8 @@ impl ScenarioStage {
     }
 
     /// Returns a future that ends when a start script of these workloads keeps calling a tool that
-    /// the stand-in for its image lacks.
+    /// the stand-in for its image lacks. A loop such as `until nslookup redis; do sleep 1; done`
+    /// would otherwise wait until the timeout, without ever crashing.
     pub(in crate::scenario::steps) async fn watch_for_missing_tool(
         &mut self,
         workloads: BTreeSet<ObjectKey>,
@@ -81,7 +83,7 @@ impl ScenarioStage {
             workloads,
             started: RefCell::default(),
         };
-        // `drop` hides this wait from the progress display, which shows the caller's main wait.
+        // `drop` discards the progress of this wait, so that the display shows the caller's own.
         Ok(watched(drop, watch.run()))
     }
 
@@ -148,9 +150,9 @@ impl ScenarioStage {
             CrashDiagnosis::Runtime(text) => Failure::broken(text),
             CrashDiagnosis::StandIn { lack, place } => needs_image_failure(lack, &place),
             CrashDiagnosis::NoTools { image, place } => needs_tools_failure(&image, &place),
-            // The container refers to something that the manifests lack, and that may exist in
-            // production. That is a violation only if the run has generated everything that the
-            // manifests need from outside.
+            // The container refers to something that the manifests lack, such as a Secret. It may
+            // exist in production, so the scenario is skipped. With `has_only_needed_objects`, the
+            // run has already generated all such objects, and the next arm reports a violation.
             CrashDiagnosis::NotCreated { cause, place }
                 if obstacle.missing && !self.has_only_needed_objects =>
             {
@@ -160,6 +162,7 @@ impl ScenarioStage {
             }
             CrashDiagnosis::NotCreated { cause, place } => {
                 let user_manifests = self.case.subject.manifests().await.ok();
+                // The missing key may be one that an operator writes into a Secret in production.
                 let assumption = user_manifests.and_then(|user_manifests| {
                     operator_key_assumption(&user_manifests, object, obstacle_message)
                 });
@@ -195,8 +198,8 @@ impl ScenarioStage {
     /// its previous run, and is empty if neither has any.
     async fn log_tail(&mut self, container: &ContainerRef) -> Vec<String> {
         let Ok(target) = self.target().await else { return Vec::new() };
-        for previous in [false, true] {
-            let Ok(log) = target.logs(container, previous).await else { continue };
+        for previous_run in [false, true] {
+            let Ok(log) = target.logs(container, previous_run).await else { continue };
             let lines = log_excerpt(&String::from_utf8_lossy(&log));
             if !lines.is_empty() {
                 return lines;
@@ -354,7 +357,8 @@ async fn starting_containers(
 }
 
 /// Returns the last tool that the log reports as missing, if that line occurs at least
-/// [`REPEATS_UNTIL_LOOP`] times.
+/// [`REPEATS_UNTIL_LOOP`] times. A [`StandInGap`] describes something that the stand-in lacks and
+/// the image may have.
 fn repeatedly_missing_tool(stand_in: ImageStandIn<'_>, log: &str) -> Option<StandInGap> {
     for line in log.lines().rev() {
         if let Some(gap) = stand_in.find_missing_program([line]) {

@@ -35,7 +35,7 @@ pub(crate) struct ExampleApi {
 
 impl ExampleApi {
     /// Fails at once if no program runs in the container, or if the example runs there and does not
-    /// fit the manifests.
+    /// fit the manifests. It also records that the example ran, so that the verdict can name it.
     pub(crate) fn require(&self, stage: &mut ScenarioStage, id: &ContainerId) -> StepResult {
         let applied = stage.applied()?;
         // `fixtures` lists the containers in which an example server replaces the image.
@@ -105,8 +105,9 @@ impl ExampleApi {
         )
     }
 
-    /// Describes the first expectation of the manifests that the example does not meet. `None` if
-    /// the example fits the container.
+    /// Describes the first expectation of the manifests that the example does not meet, as the end
+    /// of a sentence about the workload, such as "has a probe of /ready". `None` if the example
+    /// fits the container.
     fn mismatch(&self, set: &ManifestSet, container: &Container<'_>) -> Option<String> {
         let has_command = container.items("command").next().is_some();
         if has_command && !self.is_called_by(container) {
@@ -126,6 +127,7 @@ impl ExampleApi {
         if expected.contains(&example_port) {
             return None;
         }
+        // If the manifests name no port at all, any port fits.
         expected.first().map(|port| format!("listens on port {port}"))
     }
 

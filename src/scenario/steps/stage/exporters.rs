@@ -26,8 +26,11 @@ impl From<ExporterCrash> for Failure {
 }
 
 impl ScenarioStage {
-    /// Returns the exporters that crashed in another scenario with the same manifests. A scenario
-    /// about deploying the manifests keeps its exporters, unless it shares its deployment.
+    /// Returns the exporters that crashed in another scenario with the same manifests.
+    ///
+    /// A scenario that tests whether the manifests deploy keeps its exporters, because their crash
+    /// is what it should find. It cannot keep them if it shares its deployment, since all scenarios
+    /// that share one must apply the same objects.
     pub(super) fn exporters_to_leave_out(&self) -> Vec<WithoutProgram> {
         let shares_deployment = self.case.manner() == Manner::Looks;
         let keeps_exporters = self.case.is_tagged(DEPLOYS_TAG) && !shares_deployment;
@@ -52,7 +55,10 @@ impl ScenarioStage {
     /// Records the exporters that crash beside a Redis or a Sentinel. Returns whether another
     /// attempt would leave out an exporter that ran in this one.
     pub(in crate::scenario::steps) async fn find_crashing_exporters(&mut self) -> StepResult<bool> {
-        if self.has_only_needed_objects || self.case.mutant.is_some() || self.applied.is_none() {
+        // Crashes are recorded only for the user's whole manifests, and not for a reduced set or
+        // for a mutant, which is a deliberate mistake that the run has put into them.
+        let runs_whole_manifests = !self.has_only_needed_objects && self.case.mutant.is_none();
+        if !runs_whole_manifests || self.applied.is_none() {
             return Ok(false);
         }
         let set = self.set()?;

@@ -64,7 +64,8 @@ pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String
         return Some(outside.why.clone());
     }
 
-    // If a file is missing in the written manifests but present now, a stand-in provides it.
+    // `server` is the same server with the stand-ins. If a file is missing only without them, a
+    // stand-in provides it.
     let (file, place) =
         original.config.missing.iter().find(|file| !server.config.missing.contains(file))?;
     Some(format!(
@@ -95,7 +96,10 @@ fn missing_on_volume(
     let index = ObjectIndex::new(written);
 
     for line in log {
-        if !Logged::MissingFile.is_in(line) || Logged::NotPermitted.is_in(line) {
+        // A line about permissions does not count, because an empty volume cannot explain it.
+        let reports_missing_file =
+            Logged::MissingFile.is_in(line) && !Logged::NotPermitted.is_in(line);
+        if !reports_missing_file {
             continue;
         }
         for path in words(line).filter(|word| word.starts_with('/')) {
@@ -118,6 +122,7 @@ fn missing_for_service(service: &Object) -> Option<Assumption> {
         ));
     }
 
+    // Of some bind-mounted folders, a run provides only the files at the top level.
     if let Some(folder) = service.partly_bound_folders().next() {
         let text = format!(
             "it got only the top-level files of the folder that is bound at {folder}; put the \
@@ -127,7 +132,7 @@ fn missing_for_service(service: &Object) -> Option<Assumption> {
     }
 
     let ignored_fields = service.ignored_fields_of_application();
-    // The check fails with the first ignored field that can explain a failed start.
+    // The `Err` of this check is the first assumption that can explain a failed start.
     check_against_assumptions(ProposedVerdict::Failure, &[VerdictTopic::Start], &ignored_fields)
         .err()
         .cloned()
@@ -164,11 +169,13 @@ impl ScenarioStage {
         Ok(())
     }
 
-    /// Skips the scenario if the configuration of a Redis or a Sentinel is invented.
+    /// Skips the scenario if the configuration of a Redis or a Sentinel is invented: its config
+    /// file, or any variable of its container but a credential. For any other invented ConfigMap
+    /// that it reads, this records an assumption.
     pub(super) fn require_real_configuration(&mut self) -> StepResult {
-        let written = Roles::of(self.written_manifests()?.as_ref());
+        let written_roles = Roles::of(self.written_manifests()?.as_ref());
         for server in self.roles()?.servers() {
-            if let Some(reason) = invented_config(&written, server) {
+            if let Some(reason) = invented_config(&written_roles, server) {
                 return Err(Failure::absent(reason));
             }
 
@@ -185,7 +192,8 @@ impl ScenarioStage {
     }
 
     /// Skips the scenario if an application's settings for Redis are invented, other than its
-    /// address and its credentials.
+    /// address and its credentials. Otherwise it records assumptions for an invented certificate or
+    /// ConfigMap.
     pub(super) fn require_real_settings(&mut self, application: &ObjectKey) -> StepResult {
         self.require_real_variables(application, |_, name| is_redis_setting(name))?;
         self.record_certificate(self.set()?.as_ref());
@@ -222,6 +230,7 @@ impl ScenarioStage {
         if let Some(assumption) = missing_on_volume(&written, &workload.key(), container, log) {
             return Some(assumption);
         }
+        // Only a set of the needed objects has a stand-in for every object that is in no file.
         if !self.has_only_needed_objects {
             return None;
         }

@@ -88,6 +88,7 @@ pub(in crate::scenario::steps) async fn prepare(
 ) -> StepResult<RunnableJob> {
     let stage = &mut world.stage;
     let set = stage.set()?;
+    // Look the name up in the user's own manifests, because the applied set may lack the job.
     let key = find(stage.written_manifests()?.as_ref(), name)?.key();
     if stage.roles()?.servers().any(|server| server.id.workload == key) {
         return Err(Failure::broken(format!("{name} runs Redis and does not end; name a job")));
@@ -104,14 +105,16 @@ pub(in crate::scenario::steps) async fn prepare(
         }
     };
 
+    // Find out, without starting a pod, whether a program exists for each image of the job.
     let target = stage.target().await?;
     let applied = job.apply_suspended(target.as_ref()).await?;
     stage.record_also_applied(&applied);
     stage.require_program(&key, &key.name)?;
     job.stand_ins = applied.stand_ins;
 
-    // Some clusters apply network policies to a new pod only after some seconds. There the job must
-    // first wait until it can reach a master.
+    // Some clusters admit a new pod under their network policies only after some seconds, and a
+    // quick job would fail to connect. There it gets an init container that waits until it can
+    // reach a master. That must be a master that the scenario has not cut off or stopped.
     let has_late_policies =
         target.has_late_policies() && set.of_kind("NetworkPolicy").next().is_some();
     if has_late_policies
@@ -140,6 +143,7 @@ impl RunnableJob {
         for field in ["/suspend", "/ttlSecondsAfterFinished"] {
             pointer::remove(spec, field);
         }
+        // The deadline is taken out of the Job, and the wait for its end enforces it instead.
         let deadline = pointer::remove(spec, "/activeDeadlineSeconds")
             .and_then(|seconds| seconds.as_u64())
             .map(Duration::from_secs)
@@ -202,6 +206,7 @@ impl RunnableJob {
             return Ok((0, main_container_logs(target, &pods).await?));
         };
         let log = container_log(target, pod, status).await?;
+        // A failed container always has an exit, so the `else` is only a fallback.
         let Some(exit) = status.exit() else { return Ok((0, log)) };
 
         let image = container_spec(pod, status.name)

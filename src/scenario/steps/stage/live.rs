@@ -35,8 +35,9 @@ pub(crate) async fn pods_of(target: &dyn Target, workload: &ObjectKey) -> StepRe
 }
 
 impl ScenarioStage {
-    /// Waits until `is_done` accepts the workload's pods and its desired number of pods. Returns
-    /// the pods that are not terminating. A container that cannot start ends the wait.
+    /// Waits until `is_done` returns true. It receives the workload's pods, and the number of pods
+    /// that the workload asks for. Returns the pods that are not terminating. A container that
+    /// cannot start ends the wait.
     pub(crate) async fn await_pods(
         &mut self,
         key: &ObjectKey,
@@ -48,6 +49,7 @@ impl ScenarioStage {
             timeout += start_time(&workload);
         }
 
+        // Each poll updates this flag, so after a timeout it describes the last state.
         let has_unschedulable = Cell::new(false);
         let poll = || poll_pods(target.as_ref(), key, &is_done, &has_unschedulable);
         let wait = Until::within(timeout)

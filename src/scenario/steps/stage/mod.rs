@@ -100,6 +100,7 @@ pub(crate) struct ScenarioStage {
     /// Whether the set holds only the objects that Redis needs, with a stand-in for each one that
     /// is in no file.
     has_only_needed_objects: bool,
+    /// Whether the manifests did not start, in this scenario or in another with the same ones.
     has_failed_to_start: bool,
     /// Whether the remaining checks have only the manifests, because Redis did not start.
     pub(in crate::scenario::steps) reads_only_files: bool,
@@ -206,7 +207,8 @@ impl ScenarioStage {
         Ok(Arc::clone(self.roles.get_or_init(|| Arc::new(Roles::of(&set)))))
     }
 
-    /// Returns what the manifests say about the applications that use Redis.
+    /// Returns what the manifests say about the applications that use Redis. Their passwords are
+    /// also registered as secrets, so that the evidence redacts them.
     pub(in crate::scenario::steps) fn applications(&self) -> StepResult<Arc<ApplicationAnalysis>> {
         let applications = match &self.applications {
             Some(applications) => Arc::clone(applications),
@@ -216,9 +218,11 @@ impl ScenarioStage {
         Ok(applications)
     }
 
-    /// Returns how the applications use a Redis. A scenario of `verify PATH` that injects an event
-    /// takes the stated use from the config file. Any other feature states its own requirements, so
-    /// there it comes from a step.
+    /// Returns how the applications use a Redis, for example as a cache or a queue.
+    ///
+    /// The user may state that use in two places. The generic scenarios of `verify PATH`, which
+    /// inject an event such as a deleted pod, take it from the config file. Any other feature
+    /// states its own requirements, so there it comes from a step.
     pub(in crate::scenario::steps) fn usage(
         &self,
         applications: &ApplicationAnalysis,
@@ -230,6 +234,7 @@ impl ScenarioStage {
 
         let is_under_test = self.redis().is_ok_and(|own| own.role.server.id == redis.server.id);
         let stated_use = if is_under_test { self.stated_use } else { None };
+        // Report every finding in full, also one that does not matter for this use.
         let hides_findings = false;
         applications.usage(redis, stated_use, hides_findings)
     }
@@ -249,6 +254,7 @@ impl ScenarioStage {
             Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));
         self.target = Some(Arc::clone(&target));
 
+        // An event that fills a volume needs volumes whose size can be changed.
         let fills_volume = self
             .case
             .injected_events()
@@ -270,6 +276,7 @@ impl ScenarioStage {
         &mut self,
     ) -> StepResult<Arc<dyn Target>> {
         let target = self.target().await?;
+        // Before the manifests are applied, there are no changes to repeat.
         if self.applied.is_none() {
             return Ok(target);
         }
@@ -279,6 +286,7 @@ impl ScenarioStage {
         let written = self.written_manifests()?;
         let crashing_exporters: Vec<_> =
             self.left_out_exporters().into_iter().map(|crash| crash.exporter).collect();
+        // Wrap the bare target again, with a function that edits the objects before each apply.
         let recorded =
             Recorded::new(Arc::clone(unrecorded), self.evidence.clone(), self.case.manner());
         Ok(Arc::new(recorded.preparing(move |objects| {
@@ -297,7 +305,8 @@ impl ScenarioStage {
         }
     }
 
-    /// Adds the target's report on objects that were applied after the last `apply`.
+    /// Adds the target's report on objects that were applied after the last `apply`, for example by
+    /// a runbook or as a job.
     pub(crate) fn record_also_applied(&mut self, others: &Applied) {
         self.assumptions.extend(others.assumed.iter().cloned());
         if let Some(applied) = &mut self.applied {

@@ -24,29 +24,32 @@ pub(in crate::scenario::steps) fn workload<'s>(
     set: &'s ManifestSet,
     name: &str,
 ) -> StepResult<(Workload<'s>, &'s str)> {
-    let (name, container) = name.split_once(':').unwrap_or((name, ""));
+    let (workload_name, named_container) = name.split_once(':').unwrap_or((name, ""));
     let candidates: Vec<&Object> = set.workloads().map(|workload| workload.object).collect();
-    let object = find_unique("workload", name, &candidates)?;
+    let object = find_unique("workload", workload_name, &candidates)?;
     let long_running = Workload::of(object).filter(Workload::lasts);
     let Some(workload) = long_running else {
         return Err(Failure::broken(format!("{} has no pods that keep running", object.key())));
     };
 
-    let wanted_container = if container.is_empty() {
+    // If the step names no container, an annotation may. If neither does, the name stays empty.
+    let wanted_container = if named_container.is_empty() {
         text(&object.json, &format!("{}{DEFAULT_CONTAINER_POINTER}", workload.template))
     } else {
-        container
+        named_container
     };
     let containers: Vec<&str> = workload
         .containers()
         .filter(|container| !container.init)
         .map(|container| container.name())
         .collect();
-    match containers
-        .iter()
-        .copied()
-        .find(|name| wanted_container.is_empty() || *name == wanted_container)
-    {
+
+    let chosen = if wanted_container.is_empty() {
+        containers.first().copied()
+    } else {
+        containers.iter().copied().find(|container| *container == wanted_container)
+    };
+    match chosen {
         Some(container) => Ok((workload, container)),
         None => Err(Failure::broken(format!(
             "{} has no container {wanted_container}; it has: {}",
@@ -56,7 +59,8 @@ pub(in crate::scenario::steps) fn workload<'s>(
     }
 }
 
-/// Resolves `NAME` or `NAME:PORT` to a Service and a port number. `PORT` is a number or a name.
+/// Resolves `NAME` or `NAME:PORT` to a Service and a port number. `PORT` is a number or a name, and
+/// may be left out if the Service has only one port.
 pub(in crate::scenario::steps) fn service<'s>(
     set: &'s ManifestSet,
     name: &str,
@@ -65,30 +69,31 @@ pub(in crate::scenario::steps) fn service<'s>(
     let candidates: Vec<&Object> = set.of_kind("Service").collect();
     let service = find_unique("Service", name, &candidates)?;
 
-    let mut ports = Vec::new();
-    let mut matching = Vec::new();
+    let mut all_ports = Vec::new();
+    let mut matching_ports = Vec::new();
     for entry in list(&service.json, "/spec/ports") {
         let Some(port) = entry["port"].as_u64() else { continue };
-        ports.push(port);
+        all_ports.push(port);
         if wanted_port.is_empty()
             || text(entry, "/name") == wanted_port
             || port.to_string() == wanted_port
         {
-            matching.push(port);
+            matching_ports.push(port);
         }
     }
-    if let [port] = matching[..] {
+    if let [port] = matching_ports[..] {
         return Ok((service, port));
     }
 
-    // The name of a headless Service, and so of a Compose service, leads to every port.
+    // The name of a headless Service resolves to its pods, so `shop:9090` works even if the Service
+    // does not list that port. A Compose service is converted to such a Service.
     let is_headless = service.json["spec"]["clusterIP"] == "None";
     if is_headless && let Ok(port) = wanted_port.parse::<u64>() {
         return Ok((service, port));
     }
 
     let mut choices: Vec<String> =
-        ports.iter().map(|number| format!("\"{name}:{number}\"")).collect();
+        all_ports.iter().map(|number| format!("\"{name}:{number}\"")).collect();
     if choices.is_empty() {
         choices.push(format!("\"{name}:PORT\""));
     }

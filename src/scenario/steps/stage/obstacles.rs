@@ -25,6 +25,8 @@ const MAX_LISTED: usize = 6;
 /// instead.
 pub(in crate::scenario::steps) fn no_redis_message(set: &ManifestSet) -> String {
     let roles = Roles::of(set);
+    // This set may still define a Redis, which cannot run because a file that it starts with, such
+    // as its `redis.conf`, is in no manifest. Then the message is about that file.
     for redis in &roles.redis {
         if let Some(reason) = missing_start_file(set, &redis.server.id) {
             return reason;
@@ -107,6 +109,8 @@ impl ScenarioStage {
         let roles = self.roles()?;
         let applied = self.applied()?;
 
+        // A container listens on the port if it declares it, or if it is an exporter with that
+        // port.
         let mut listeners: Vec<&str> = Vec::new();
         if let Some(owner) = set.get(workload).and_then(Workload::of) {
             let declared = owner.containers().filter(|container| container.ports().contains(&port));
@@ -120,19 +124,26 @@ impl ScenarioStage {
         Ok(listeners.into_iter().find_map(|name| applied.left_out(workload, name)).cloned())
     }
 
-    /// Fails unless a program runs for each image of an application. Records the example programs
-    /// among them, so that the verdict can name them. `program` is the name that the error message
-    /// suggests for the user's own program.
-    pub(crate) fn require_program(&mut self, workload: &ObjectKey, program: &str) -> StepResult {
+    /// Fails unless a program runs for each image of an application. `suggested_name` stands for
+    /// the user's own program in the advice of the error message, as in `/path/to/shop`.
+    ///
+    /// An example program that ships with this tool may run in place of an image. Such programs are
+    /// recorded, so that the verdict can name them.
+    pub(crate) fn require_program(
+        &mut self,
+        workload: &ObjectKey,
+        suggested_name: &str,
+    ) -> StepResult {
         self.require_may_start(workload)?;
         let applied = self.applied()?;
 
         let left_out = applied.without_program.iter().find(|left_out| left_out.owner == *workload);
         if let Some(left_out) = left_out {
             let set = self.set()?;
-            let mut failure = missing_image(left_out, program);
-            // Advise to build the image of a Compose service with `build`. If the image has no name
-            // of its own, the message has this advice already.
+            let mut failure = missing_image(left_out, suggested_name);
+            // A Compose service with both `build: .` and `image: shop` needs the advice to build
+            // its image. With `build` alone, the image gets a generated name, and the message has
+            // this advice already.
             if let Some(service) = set.get(workload)
                 && service.is_built()
                 && BuiltImage::from_reference(&left_out.image).is_none()
@@ -143,6 +154,8 @@ impl ScenarioStage {
             return Err(failure);
         }
 
+        // Add this workload's example programs to those of earlier steps, sorted and each only
+        // once.
         let examples = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
         let programs: BTreeSet<_> = examples
             .map(|fixture| fixture.program.clone())
@@ -156,7 +169,8 @@ impl ScenarioStage {
     }
 }
 
-/// Returns the containers without which the pod of Redis cannot serve.
+/// Returns the containers without which the pod of Redis cannot serve: Redis itself, and the init
+/// containers that it waits for.
 pub(super) fn containers_redis_needs<'s>(
     set: &'s ManifestSet,
     roles: &Roles,
@@ -192,17 +206,17 @@ fn needed_container_failure(needed: &Container<'_>, left_out: &WithoutProgram) -
         .skipped_if_explained_by(Some(assumption))
 }
 
-/// Returns the failure for a container whose image has no program here. `program` is the name that
-/// the message suggests for the user's own program.
+/// Returns the failure for a container whose image has no program here. The advice in its message
+/// shows `/path/to/<suggested_name>` in place of the user's own program.
 pub(in crate::scenario::steps) fn missing_image(
     left_out: &WithoutProgram,
-    program: &str,
+    suggested_name: &str,
 ) -> Failure {
     let WithoutProgram { image, reason, .. } = left_out;
     let reason = reason.clone().unwrap_or_else(|| {
         format!(
             "no program here stands for it; name one in redis-conformance.yaml:  images: {{ \
-             \"{image}\": /path/to/{program} }}"
+             \"{image}\": /path/to/{suggested_name} }}"
         )
     });
     Failure::unsupported(Capability::Program(image.clone()), reason)

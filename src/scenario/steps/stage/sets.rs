@@ -36,8 +36,8 @@ use std::{
 /// Returns the path of the file of this name in the manifests' folder or in a folder above it. If
 /// there is none, returns the path that it would have in `tree`.
 pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
-    // The folders are, nearest first: the manifests' own, the one that also holds their bases, and
-    // its parent. A README in that parent is about something else.
+    // For `app/k8s/overlays/prod`, the three folders may be that one, `app/k8s`, which also holds
+    // the bases, and `app`. A README in `app` is about something else, so it is not looked for.
     let folder_count = if name == "README.md" { 2 } else { 3 };
     folders_near(tree, BaseFolder::CURRENT)
         .into_iter()
@@ -51,16 +51,19 @@ impl ScenarioStage {
     /// Loads the variant of this name, or the system's own manifests for `.`. Applies the case's
     /// mutant, adds the stand-ins, and makes the result the current set.
     pub(crate) async fn load_set(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
-        let set = self.rendered(name).await?;
-        // If an earlier start failed and a rule has repaired the fault, the repair is applied.
-        let written = self.mutate(self.case.subject.starts.repaired(set))?;
-        let written = self.with_image_volumes(written).await?;
-        let set = self.with_stand_ins(&written).await?;
-        self.assumptions.extend(changes::for_generated_objects(&written, &set));
+        let rendered = self.rendered(name).await?;
+        // If these manifests failed to start earlier and a rule knows an edit that fixes them, the
+        // scenario runs with that edit.
+        let repaired = self.case.subject.starts.repaired(rendered);
+        let mutated = self.mutate(repaired)?;
+        let without_stand_ins = self.with_image_volumes(mutated).await?;
+        let completed = self.with_stand_ins(&without_stand_ins).await?;
+
+        self.assumptions.extend(changes::for_generated_objects(&without_stand_ins, &completed));
         if name == "." {
-            self.summarise_unrelated(&written)?;
+            self.summarise_unrelated(&without_stand_ins)?;
         }
-        self.record_set(set)
+        self.record_set(completed)
     }
 
     /// Like [`Self::load_set`], but without stand-ins and without a cluster, for checks of the
@@ -75,16 +78,16 @@ impl ScenarioStage {
         self.record_set(set)
     }
 
-    /// Makes a set that a runbook applied the current one, with the objects of `--with` and its
-    /// stand-ins.
+    /// Makes a set that a runbook applied the current one. Adds the objects that the user supplied
+    /// with `--with`, and the stand-ins. A runbook is the shell commands in the system's README.
     pub(crate) async fn adopt_set(&mut self, set: Arc<ManifestSet>) -> StepResult {
-        let written = self
+        let without_stand_ins = self
             .case
             .subject
             .add_supplied_objects(set)
             .await
             .map_err(|error| Failure::from(error.as_ref()))?;
-        let set = self.with_stand_ins(&written).await?;
+        let set = self.with_stand_ins(&without_stand_ins).await?;
         self.set_as_loaded = Some(Arc::clone(&set));
         self.replace_set(set);
         Ok(())
@@ -136,7 +139,9 @@ impl ScenarioStage {
         self.evidence().timeline("variant", json!({ "name": name, "overlay": path }));
 
         let subject = &self.case.subject;
-        if subject.parts.variants.contains_key(name) {
+        // A variant from the config file that changes nothing probably has a mistyped key.
+        let is_in_config_file = subject.parts.variants.contains_key(name);
+        if is_in_config_file {
             subject.register_secrets(self.evidence().redactor());
             if let Ok(own) = subject.manifests().await
                 && let Ok(set) = &rendered
@@ -160,6 +165,8 @@ impl ScenarioStage {
         let subject = &self.case.subject;
         let set = own_manifests(subject).await?;
 
+        // If the config file declares variants, an unknown name is a mistake in the step, so the
+        // message lists the known names. Otherwise `derive` reports that the overlay is absent.
         let is_derivable = variants::derivable().any(|derivable| derivable == name);
         if !is_derivable && !subject.parts.variants.is_empty() {
             return Err(Failure::broken(format!(
@@ -187,13 +194,16 @@ impl ScenarioStage {
         let all_manifests = own_manifests(&self.case.subject).await?;
         all_manifests.register_names(self.evidence().redactor());
 
-        // Workers are the applications that the user allows to run.
+        // Workers are the applications that the user allows to run. A scenario that runs them uses
+        // their set in place of the one that has only what Redis needs.
         let workers = self.case.subject.workers().await;
         if self.case.runs_applications() && !workers.is_empty() {
             set = Arc::new(workers.set.clone());
         }
 
         let set = self.mutate(self.without_excluded_workloads(set))?;
+        // The subject's shared analysis describes the original manifests, so a mutant needs its
+        // own.
         let applications = if self.is_mutated {
             Arc::new(ApplicationAnalysis::from_set(self.mutate(all_manifests)?.as_ref()))
         } else {
@@ -223,16 +233,16 @@ impl ScenarioStage {
     /// Returns all objects that the user wrote, even if the scenario runs only those that Redis
     /// needs.
     pub(in crate::scenario::steps) async fn whole_set(&mut self) -> StepResult<Arc<ManifestSet>> {
-        let written = self.written_manifests()?;
+        let current = self.written_manifests()?;
         if !self.has_only_needed_objects {
-            return Ok(written);
+            return Ok(current);
         }
 
         let rendered = own_manifests(&self.case.subject).await?;
         let mut whole = Arc::unwrap_or_clone(self.mutate(rendered)?);
         // The current objects take precedence, because a later step may have applied a variant.
-        whole.objects.retain(|object| written.get(&object.key()).is_none());
-        whole.objects.extend(written.objects.iter().cloned());
+        whole.objects.retain(|object| current.get(&object.key()).is_none());
+        whole.objects.extend(current.objects.iter().cloned());
         Ok(Arc::new(whole))
     }
 
@@ -278,6 +288,7 @@ impl ScenarioStage {
     /// if the mutant does not edit objects.
     fn mutate(&mut self, set: Arc<ManifestSet>) -> StepResult<Arc<ManifestSet>> {
         let Some(mutant) = self.case.mutant else { return Ok(set) };
+        // Both kinds of change edit the objects, and return whether there was anything to edit.
         let change: &dyn Fn(&mut ManifestSet) -> bool = match &mutant.change {
             Change::Objects(change) => change,
             Change::Computed(change) => change,
@@ -297,8 +308,8 @@ impl ScenarioStage {
         &self.case.subject.options.trust
     }
 
-    /// Reads a file of the tree that the document names. Returns its path, and its text after the
-    /// mutant's change.
+    /// Reads a file of the tree that the system's document names, such as its README. Returns its
+    /// path, and its text after the mutant's change.
     pub(crate) async fn read_system_file(&mut self, name: &str) -> StepResult<(PathBuf, String)> {
         let tree = match &self.tree_copy {
             Some(copy) => &copy.path,
@@ -313,6 +324,7 @@ impl ScenarioStage {
         let text = tokio::fs::read_to_string(&path)
             .await
             .map_err(|error| unreadable_file(name, &path, &error))?;
+        // Passwords in the file must be hidden in later reports.
         self.evidence().redactor().learn_from_output(text.as_bytes());
 
         // The files in a copy of the tree have the mutant's change already.
@@ -339,27 +351,29 @@ impl ScenarioStage {
         let copy_failure =
             |error: io::Error| Failure::broken(format!("the manifests cannot be copied: {error}"));
         // `home` returns the folder that holds a kustomization and all those that it builds on.
-        let tree = home(&self.case.subject.system.tree).canonicalize().map_err(copy_failure)?;
-        let folder = tempfile::tempdir().map_err(copy_failure)?;
+        let source = home(&self.case.subject.system.tree).canonicalize().map_err(copy_failure)?;
+        let temporary_folder = tempfile::tempdir().map_err(copy_failure)?;
 
         // The runbook's commands refer to the tree as `k8s/<system>`, so the copy keeps the last
         // two components of the path.
-        let root = tree.ancestors().nth(2).unwrap_or(&tree);
-        let copied = folder.path().join(tree.strip_prefix(root).unwrap_or(&tree));
-        copy_folder(&tree, &copied).map_err(copy_failure)?;
-        if self.trust().is_inside_repository(&tree) {
-            self.trust().admit_copy(&copied);
+        let grandparent = source.ancestors().nth(2).unwrap_or(&source);
+        let destination =
+            temporary_folder.path().join(source.strip_prefix(grandparent).unwrap_or(&source));
+        copy_folder(&source, &destination).map_err(copy_failure)?;
+        // If file access is limited to the repository, the copy is allowed like its original.
+        if self.trust().is_inside_repository(&source) {
+            self.trust().admit_copy(&destination);
         }
 
         if let Some(mutant) = self.case.mutant
             && let Change::File { name, .. } = mutant.change
         {
-            let file = copied.join(name);
+            let file = destination.join(name);
             let text = fs::read_to_string(&file).map_err(copy_failure)?;
             fs::write(&file, self.mutate_file(name, text)).map_err(copy_failure)?;
         }
 
-        self.tree_copy = Some(TreeCopy { path: copied, _folder: folder });
+        self.tree_copy = Some(TreeCopy { path: destination, _folder: temporary_folder });
         Ok(())
     }
 
@@ -402,7 +416,7 @@ fn unreadable_file(name: &str, path: &Path, error: &io::Error) -> Failure {
 
     let message =
         format!("the document names {name}, and {} cannot be read: {error}", path.display());
-    // The first title remains if the second one is not a valid title.
+    // `titled` ignores a text that is too long or has a path in it, so the first is a fallback.
     Failure::violated(message)
         .titled("a file that the document names cannot be read")
         .titled(&format!("the document names {name}, which cannot be read"))

@@ -50,8 +50,9 @@ pub(super) struct SetStandIns {
 impl SetStandIns {
     /// Adds stand-ins to the objects, and changes them to fit the cluster.
     fn complete(&self, objects: Vec<Object>) -> Completed {
-        // A missing class is created only when the set is applied, because a scenario may be about
-        // its absence. Here it counts as present.
+        // A claim may name a storage class, such as `fast-ssd`, that the cluster lacks. It counts
+        // as present here, so that the claim keeps it. The class is created only when the set is
+        // applied, because a scenario may be about its absence.
         let mut storage_classes = self.classes.clone();
         if !self.classes.is_empty() {
             let named = claimed_storage_classes(&objects)
@@ -59,22 +60,25 @@ impl SetStandIns {
             storage_classes.extend(named);
         }
 
-        // `has_disks` is off, so that volumes behave as the cluster's own do. A guess at how a
-        // cloud's disks behave must not decide a guarantee.
+        // With `has_disks`, volumes would be made to behave like a cloud's disks. That is a guess,
+        // which must not decide a guarantee, so they behave as the cluster's own do.
         let surroundings =
             Surroundings { nodes: &self.nodes, classes: &storage_classes, has_disks: false };
         complete(&ManifestSet { objects, remarks: Vec::new() }, &surroundings)
     }
 
-    /// Returns the objects that a runbook applies on top of the `written` set, with the same
-    /// changes that this set got.
-    pub(super) fn fit(&self, written: &[Object], objects: &[Object]) -> Vec<Object> {
-        let mut merged = by_key(written.iter().chain(objects).cloned());
+    /// Changes the objects that a runbook applies so that they fit the cluster, in the same way as
+    /// the `written` set. A runbook is the shell commands in the system's README.
+    ///
+    /// `written` only supplies the context, such as a Secret that the runbook's objects refer to.
+    /// None of its objects is returned, and neither is any stand-in.
+    pub(super) fn fit(&self, written: &[Object], runbook_objects: &[Object]) -> Vec<Object> {
+        let mut merged = by_key(written.iter().chain(runbook_objects).cloned());
         merged.retain(|key, _| !self.unapplied.contains(key));
         let completed = self.complete(merged.into_values().collect());
         let mut completed = by_key(completed.set.objects);
 
-        objects
+        runbook_objects
             .iter()
             .filter(|object| !self.unapplied.contains(&object.key()))
             .map(|object| completed.remove(&object.key()).unwrap_or_else(|| object.clone()))
@@ -94,10 +98,13 @@ impl SetStandIns {
             let key = object.key();
             let is_custom_resource = !is_built_in(object.api_version());
             let stays_unchanged = is_custom_resource || self.unapplied.contains(&key);
+            // `None` means that the object was dropped when the set was fitted to the cluster.
             let fitted =
                 if stays_unchanged { Some(object.clone()) } else { completed.remove(&key) };
 
-            if fitted.as_ref().is_none_or(|fitted| fitted.json != object.json) {
+            let is_dropped_or_changed =
+                fitted.as_ref().is_none_or(|fitted| fitted.json != object.json);
+            if is_dropped_or_changed {
                 self.originals.insert(key.clone(), object.clone());
             }
             // No built-in guarantee needs a custom resource in the cluster. A user's scenario may.
@@ -107,6 +114,7 @@ impl SetStandIns {
             objects.extend(fitted);
         }
 
+        // The loop has taken the written objects out of `completed`, which leaves the stand-ins.
         self.generated = completed.keys().cloned().collect();
         objects.extend(completed.into_values());
         ManifestSet { objects, remarks: written.remarks.clone() }
@@ -117,15 +125,17 @@ fn by_key(objects: impl IntoIterator<Item = Object>) -> BTreeMap<ObjectKey, Obje
     objects.into_iter().map(|object| (object.key(), object)).collect()
 }
 
-/// Returns placeholders for the objects that are in no file and must not get a stand-in.
+/// Returns a placeholder for each namespace and priority class that is in no file and must not get
+/// a stand-in. A placeholder has only a kind and a name, and makes `complete` take the object as
+/// present.
 async fn placeholders(
     target: &dyn Target,
     written: &ManifestSet,
-    related: &[Object],
+    applied_objects: &[Object],
 ) -> BTreeMap<ObjectKey, Object> {
     // `apply` creates missing namespaces.
     let mut objects: Vec<Object> =
-        related.iter().map(|object| placeholder("Namespace", object.namespace())).collect();
+        applied_objects.iter().map(|object| placeholder("Namespace", object.namespace())).collect();
 
     // A target that lacks this capability is an existing cluster. It has its own priority classes,
     // and the run may not add any.
@@ -151,7 +161,8 @@ fn placeholder(kind: &str, name: &str) -> Object {
 fn add_new_remarks(subject: &Subject, remarks: Vec<String>) {
     let known = subject.remarks();
     for remark in remarks {
-        if known.iter().all(|known| before_location(known) != before_location(&remark)) {
+        let is_known = known.iter().any(|known| before_location(known) == before_location(&remark));
+        if !is_known {
             subject.remark(remark);
         }
     }
@@ -169,6 +180,7 @@ impl ScenarioStage {
         &mut self,
         written: &Arc<ManifestSet>,
     ) -> StepResult<Arc<ManifestSet>> {
+        // The calls below read the stage's current set and its roles, so make this set current.
         self.replace_set(Arc::clone(written));
         let target = self.target().await?;
         let nodes = target.list("Node", None).await?;
@@ -214,7 +226,8 @@ impl ScenarioStage {
     ) -> StepResult<BTreeMap<ObjectKey, Object>> {
         let target = self.target().await?;
         let mut existing = BTreeMap::new();
-        // In a shared deployment, such objects are only the stand-ins of another scenario.
+        // Scenarios that only read (`Looks`) share one deployment. An object that exists there and
+        // is in no file is only the stand-in of another scenario.
         let shares_deployment = self.case.manner() == Manner::Looks;
         if shares_deployment {
             return Ok(existing);
@@ -251,8 +264,8 @@ impl ScenarioStage {
         Ok(())
     }
 
-    /// Returns the target's remarks, with one summary in place of those about unrelated objects
-    /// that were applied for a user's own features.
+    /// Shortens the remarks that the target made when it applied the set. All remarks about
+    /// unrelated objects, such as an Ingress of another application, are replaced by one summary.
     pub(super) fn condense_remarks(&self, remarks: &[String]) -> Vec<String> {
         let mut remarks = remarks.to_vec();
         // Only a user's own scenario applies unrelated objects, because its steps may need any.
@@ -267,6 +280,8 @@ impl ScenarioStage {
 
         let mut summarised_kinds = Vec::new();
         for key in &unrelated {
+            // The remarks about a workload such as a Rollout, and about monitoring objects, are
+            // kept.
             let is_custom_workload = set.get(key).is_some_and(Object::is_custom_workload);
             if is_custom_workload || MONITORING_KINDS.contains(&key.kind.as_str()) {
                 continue;
@@ -294,14 +309,14 @@ impl ScenarioStage {
     /// Returns the set without stand-ins, for checks of what the user wrote.
     pub(crate) fn written_manifests(&self) -> StepResult<Arc<ManifestSet>> {
         let mut set = self.set()?;
-        let SetStandIns { generated: made, originals, .. } = &self.stand_ins;
-        if made.is_empty() && originals.is_empty() {
+        let SetStandIns { generated, originals, .. } = &self.stand_ins;
+        if generated.is_empty() && originals.is_empty() {
             return Ok(set);
         }
 
         let objects = &mut Arc::make_mut(&mut set).objects;
         objects.retain(|object| {
-            !made.contains(&object.key()) && !originals.contains_key(&object.key())
+            !generated.contains(&object.key()) && !originals.contains_key(&object.key())
         });
         objects.extend(originals.values().cloned());
         Ok(set)

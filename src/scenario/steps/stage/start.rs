@@ -47,6 +47,7 @@ impl World {
         let failure_elsewhere = async {
             match &key {
                 Some(key) => subject.starts.wait_for_certain_failure(key).await,
+                // Without a key no other scenario has the same start, so this never completes.
                 None => std::future::pending().await,
             }
         };
@@ -96,8 +97,9 @@ impl World {
 }
 
 impl ScenarioStage {
-    /// Ends an attempt whose manifests have a fault that another scenario has confirmed. The
-    /// scenario runs again in the next round.
+    /// Ends this scenario's attempt, because another scenario has confirmed a fault in the same
+    /// manifests and found a repair. The scenario runs again in the next round, on the repaired
+    /// copy.
     pub(in crate::scenario::steps) fn leave_to_repaired_copy(&mut self) -> Failure {
         self.has_failed_to_start = true;
         Failure::skipped("the manifests did not start for another scenario")
@@ -135,6 +137,8 @@ impl ScenarioStage {
     }
 
     /// Publishes a failed start to the other scenarios, and proposes repairs for its findings.
+    /// `key` is `None` if the start depends on more than the manifests, so that no other scenario
+    /// may adopt it.
     async fn share_failure(&mut self, failure: &Failure, key: Option<StartKey>) -> StepResult {
         // The failure is not shared if its cause may be a mutant, a difference between this run and
         // production, or a limit of this machine.
@@ -145,27 +149,31 @@ impl ScenarioStage {
             return Ok(());
         }
         let subject = Arc::clone(&self.case.subject);
-        let Ok(manifests) = subject.manifests().await else { return Ok(()) };
-        let written = self.written_manifests()?;
+        let Ok(original_manifests) = subject.manifests().await else { return Ok(()) };
+        let started_manifests = self.written_manifests()?;
 
-        // If a variant or a step has changed the manifests, that change may be the fault, and the
-        // guarantee is about it. Then only the faults that the original manifests show are
-        // repaired.
+        // Suppose that a scenario adds a password to the manifests, and the start fails. That
+        // change may be the fault, and it is what the scenario tests, so it must not be repaired
+        // away. So after a change, a fault is repaired only if the rules also predict it for the
+        // original manifests. The repairs of earlier rounds do not count as a change.
         let is_unchanged = key.is_some()
-            && written.hashes() == subject.starts.repaired(Arc::clone(&manifests)).hashes();
+            && started_manifests.hashes()
+                == subject.starts.repaired(Arc::clone(&original_manifests)).hashes();
         let predictions = subject.predictions().await;
         for finding in failure.findings() {
             if is_unchanged || is_predicted(finding, predictions) {
-                subject.starts.propose_repair(&manifests, finding);
+                subject.starts.propose_repair(&original_manifests, finding);
             }
         }
 
         if is_unchanged {
             self.record_crashing_sidecars().await?;
         }
-        // The scenarios that adopt this failure must know which exporter to leave out next time.
+        // This call records the exporters that crash. The scenarios that adopt this failure must
+        // know which exporter to leave out next time.
         self.find_crashing_exporters().await?;
 
+        // Get the message as a report would show it. The name of the step is not needed.
         let no_step = String::new();
         let outcome = failure.clone().at(no_step);
         let (_, message) = step_and_message(&outcome);
@@ -176,7 +184,7 @@ impl ScenarioStage {
             cause: failure.cause().cloned(),
             places: failure.places().to_vec(),
             findings: failure.findings().to_vec(),
-            is_visible_in_files: is_fault_in_manifests(failure, predictions, &written),
+            is_visible_in_files: is_fault_in_manifests(failure, predictions, &started_manifests),
         };
         // No start has the default key, so no scenario adopts a failure that is recorded under it.
         // Such a record only links the crash to its findings.
@@ -253,6 +261,8 @@ fn is_fault_in_manifests(
         || failure.cause().is_some_and(|cause| rules::crash::refuses_a_line_of(written, cause))
 }
 
+/// Whether there are pods, and the sidecar is undecided in each of them. One pod in which it
+/// crash-loops or stays up is enough to stop waiting.
 fn is_undecided_in_all(pods: &[Value], sidecar: &str) -> bool {
     !pods.is_empty()
         && pods.iter().all(|pod| is_undecided(ContainerStatus::for_container(pod, sidecar)))
@@ -262,6 +272,9 @@ fn is_undecided_in_all(pods: &[Value], sidecar: &str) -> bool {
 fn is_undecided(sidecar: ContainerStatus<'_>) -> bool {
     let uptime = sidecar.running_since().and_then(|since| since.elapsed().ok());
     let stays_up = uptime.is_some_and(|uptime| uptime >= MIN_UPTIME);
+    // An obstacle is what keeps a container from running, such as a crash loop. A missing image
+    // does not count as one here.
     let needs_image = false;
-    sidecar.last_exit.is_some() && !stays_up && sidecar.obstacle(needs_image, RESTARTS).is_none()
+    let has_exited = sidecar.last_exit.is_some();
+    has_exited && !stays_up && sidecar.obstacle(needs_image, RESTARTS).is_none()
 }

@@ -20,7 +20,8 @@ use crate::{
 };
 
 /// Tools that behave the same in GNU and BusyBox, as `TOOL:LETTERS`. The letters are the options
-/// for which that holds.
+/// for which that holds: `head:cn` covers `head -c` and `head -n`, and `cat:` covers `cat` without
+/// options.
 const PORTABLE_TOOLS: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv \
                         cut:cdf date:u dirname: expr: false: grep:ABCEFceimnoqsvwx head:cn \
                         hostname:fis id:gnu ln:fns ls:Aal md5sum: mkdir:mp mktemp:d mv:f \
@@ -44,7 +45,10 @@ const NOT_IN_ALPINE: &str = "bash curl dig envsubst jq kubectl perl python pytho
 const INSTALL_OR_LOOKUP_COMMANDS: [&str; 6] = ["apk", "apt", "apt-get", "command", "type", "which"];
 
 /// Returns the assumption for a container that runs on a stand-in. `None` if its commands behave as
-/// they do in the image. `is_in_server_pod` says whether its pod runs a Redis or a Sentinel.
+/// they do in the image, or if the tools of the image are unknown. They are known only for official
+/// images and for BusyBox.
+///
+/// `is_in_server_pod` says whether the container's pod runs a Redis or a Sentinel.
 pub(super) fn stand_in_assumption(
     set: &ManifestSet,
     container: &Container<'_>,
@@ -52,8 +56,8 @@ pub(super) fn stand_in_assumption(
 ) -> Option<Assumption> {
     let image = container.image();
     let image_name = text(container.json, "/image");
-    let is_busybox = shell::is_busybox(&image);
-    if !image.is_official() && !is_busybox {
+    let is_busybox_image = shell::is_busybox(&image);
+    if !image.is_official() && !is_busybox_image {
         return None;
     }
 
@@ -72,23 +76,25 @@ pub(super) fn stand_in_assumption(
         ));
     }
 
-    let needs_busybox = is_busybox || image.is_alpine();
-    let mut commands = Script::all_commands(&index, container);
-    if needs_busybox {
-        let replaced = shell::replaced_tools(&index, container);
+    let image_has_busybox_tools = is_busybox_image || image.is_alpine();
+    let mut differing_commands = Script::all_commands(&index, container);
+    if image_has_busybox_tools {
+        // An applet is a tool that BusyBox provides. The stand-in uses this machine's BusyBox,
+        // except for the applets that do not support what the scripts do with them.
+        let taken_from_machine = shell::replaced_tools(&index, container);
         let is_applet =
-            |tool: &str| shell::applets().contains_key(tool) && !replaced.contains(&tool);
-        commands.retain(|command| differs_from_alpine(command, is_applet));
+            |tool: &str| shell::applets().contains_key(tool) && !taken_from_machine.contains(&tool);
+        differing_commands.retain(|command| differs_from_alpine(command, is_applet));
     } else {
-        commands.retain(differs_from_debian);
+        differing_commands.retain(differs_from_debian);
     }
-    if commands.is_empty() {
+    if differing_commands.is_empty() {
         return None;
     }
 
-    let tools = list_programs(&commands);
-    let lacks_busybox = needs_busybox && shell::applets().is_empty();
-    let remedy = if lacks_busybox { "install busybox-static, or " } else { "" };
+    let tools = list_programs(&differing_commands);
+    let machine_lacks_busybox = image_has_busybox_tools && shell::applets().is_empty();
+    let remedy = if machine_lacks_busybox { "install busybox-static, or " } else { "" };
     let text = format!(
         "{image_name} may lack {tools} of this machine, or behave differently; {remedy}run with \
          access to the registry"
@@ -115,7 +121,7 @@ fn list_programs(commands: &[ScriptCommand]) -> String {
 /// Returns a tool that the container's start script calls, and that this machine has but the
 /// official image lacks. In production the container may not start.
 fn missing_at_start(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
     is_in_server_pod: bool,
 ) -> Option<String> {
@@ -125,7 +131,7 @@ fn missing_at_start(
     }
 
     // The scripts of the init containers come first, and the container's own is the last.
-    let mut commands = Script::read_up_to(set, container).pop()?.start;
+    let mut commands = Script::read_up_to(index, container).pop()?.start;
     // For an application only the first command counts, because the rest of its script may have
     // nothing to do with the guarantee.
     if !is_in_server_pod {
@@ -138,7 +144,8 @@ fn missing_at_start(
         if INSTALL_OR_LOOKUP_COMMANDS.contains(&tool) {
             return None;
         }
-        // Scripts go on if they cannot tune the kernel.
+        // A missing `sysctl` does not stop a start, because scripts go on if they cannot tune the
+        // kernel.
         if tool != "sysctl" && is_listed(tool, tools_not_in_image) && is_on_machine(tool) {
             return Some(tool.to_owned());
         }
@@ -158,8 +165,10 @@ fn differs_from_alpine(command: &ScriptCommand, is_applet: impl Fn(&str) -> bool
         // The stand-in has a `grep` of its own, which calls that of this machine.
         "grep" => !is_portable(command),
         tool if is_applet(tool) || mentions_redis(tool) => false,
+        // `[[` or `source` works as on Alpine only if the stand-in's shell is that of BusyBox.
         tool if ONLY_IN_ASH.contains(&tool) => !is_applet("sh"),
         tool => {
+            // A name that neither this machine nor BusyBox knows is no tool that could differ.
             let exists = is_on_machine(tool) || shell::applets().contains_key(tool);
             exists && !is_portable(command)
         }
@@ -186,6 +195,7 @@ fn is_portable(command: &ScriptCommand) -> bool {
     let mut arguments = command.arguments().iter();
     match command.program() {
         "getent" | "kill" | "printf" | "sh" => true,
+        // Debian's shell does not know `==`.
         "[" | "test" => !command.has_argument("=="),
         // Debian's shell always interprets escapes, and the shell of BusyBox only after `-e`.
         "echo" => arguments
@@ -199,14 +209,19 @@ fn is_portable(command: &ScriptCommand) -> bool {
     }
 }
 
-/// Whether an argument has a backslash outside of `$(…)`. A value that only the container knows
-/// appears as the `$(…)` that computes it, and the backslashes in there are not part of the value.
+/// Whether an argument has a backslash outside of `$(…)`.
+///
+/// After `info=$(redis-cli INFO | tr -d '\r')`, the argument of `echo "$info"` is given as that
+/// `$(…)`, because only the container knows its value. The `\r` in there is not a part of what
+/// `echo` prints.
 fn has_escape(word: &str) -> bool {
     let Some((before, rest)) = word.split_once("$(") else { return word.contains('\\') };
     before.contains('\\') || rest.rsplit_once(')').is_some_and(|(_, after)| after.contains('\\'))
 }
 
-/// Whether an option, without its first dash, has only these letters before its value.
+/// Whether an option, without its first dash, has only these letters before its value. For the
+/// letters `cdf`, that is true for `-f2` and false for `-s`. A long option such as `--preserve`
+/// never fits.
 fn has_only_letters(option: &str, letters: &str) -> bool {
     let is_long = option.len() > 1 && option.starts_with('-');
     let mut flags = option.chars().take_while(char::is_ascii_alphabetic);

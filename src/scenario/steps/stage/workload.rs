@@ -41,7 +41,8 @@ pub(crate) struct RedisUnderTest {
     pub(in crate::scenario::steps) data_in_container: bool,
 }
 
-/// Returns the Redis for a scenario that names none. Steps can reach only the peers of this Redis.
+/// Returns the Redis for a scenario that names none: the first one that is not a replica, or else
+/// the very first. Steps can reach only the peers of this Redis. `roles` must have a Redis.
 fn first_master(roles: &Roles) -> &roles::Redis {
     roles.redis.iter().find(|redis| !redis.replicates).unwrap_or(&roles.redis[0])
 }
@@ -51,10 +52,13 @@ fn first_master(roles: &Roles) -> &roles::Redis {
 fn is_one_deployment(roles: &Roles) -> bool {
     let standalone_masters =
         roles.redis.iter().filter(|redis| !redis.replicates && !redis.is_cluster()).count();
+    // All cluster nodes together count as one deployment, and so does each master outside a
+    // cluster.
     let cluster_count = usize::from(roles.redis.iter().any(roles::Redis::is_cluster));
     let reachable_redis =
         peers(roles, first_master(roles)).iter().filter(|(_, is_sentinel)| !is_sentinel).count();
-    reachable_redis == roles.redis.len() && standalone_masters + cluster_count <= 1
+    let deployment_count = standalone_masters + cluster_count;
+    reachable_redis == roles.redis.len() && deployment_count <= 1
 }
 
 /// Returns the Redis with this index. Without an index, returns the only Redis, or the first master
@@ -99,6 +103,15 @@ impl RedisUnderTest {
         index: Option<usize>,
     ) -> StepResult<Self> {
         Self::from_roles(&Roles::of(set), set, index)
+    }
+
+    /// Returns the only Redis of the set, or the first master of its only deployment.
+    ///
+    /// # Errors
+    /// Fails if the set has no Redis, or several unrelated ones.
+    pub(in crate::scenario::steps) fn only_in(set: &ManifestSet) -> StepResult<Self> {
+        let index = None;
+        Self::in_set(set, index)
     }
 
     /// Like [`Self::in_set`], for a set whose roles are known already.
@@ -180,6 +193,7 @@ impl ScenarioStage {
         self.redis_pods()
             .await?
             .into_iter()
+            // `false` sorts before `true`, so the first ready pod wins.
             .min_by_key(|pod| !holds(pod, "Ready"))
             .ok_or_else(|| Failure::skipped("there is no pod of Redis"))
     }

@@ -49,7 +49,8 @@ const MAX_PODS: u64 = 30;
 const HEAD_START: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The state of the first deployment of a Redis, when it is this event's turn to deploy.
+/// An event's turn to deploy. It says how the first event's deployment of the same Redis went, and
+/// whether this event is itself the first.
 struct DeploymentTurn {
     first_start: FirstStart,
     /// `Some` if this event is the first. The other events wait until it is dropped.
@@ -61,12 +62,15 @@ struct DeploymentTurn {
 pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
     let DeploymentTurn { first_start, mut lock } = await_turn(world).await;
     world.stage.load_needed_objects().await?;
+    // If the event cannot happen to these manifests, there is nothing to deploy.
     let Some(objects) = objects_to_apply(world).await? else { return Ok(()) };
+    // An upgrade starts from the old manifests.
     if world.stage.case.injected_events().any(Event::changes_manifests) {
         return world.deploy_old().await;
     }
 
-    // Adopt the failure of the first event, with its row for the report's table of events.
+    // If the first event could not start Redis, fail in the same way. Its row in the report's table
+    // of events is reused, with the names of this event.
     if let FirstStart::Failed(row, message, places) = first_start
         && let Some(event) = world.stage.case.tagged_event()
     {
@@ -81,27 +85,28 @@ pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
 
     let target = world.stage.target().await?;
     let redis = world.stage.redis()?;
-    let deployed = {
-        let mut deploying = pin!(deploy(world, objects));
+    let deploy_result = {
+        let mut deployment = pin!(deploy(world, objects));
         let replicas = redis.role.server.replicas.unwrap_or(1);
         let pods_ready = pods_are_ready(target.as_ref(), &redis.workload, replicas);
         tokio::select! {
-            deployed = &mut deploying => deployed,
+            deploy_result = &mut deployment => deploy_result,
             // Once the pods are ready, the other events may deploy. If the rest of the start is
             // slow, they would otherwise wait for it twice: for this one, and for their own.
             Ok(()) = pods_ready, if lock.is_some() => {
-                if let Some(mut state) = lock.take() {
-                    *state = FirstStart::Done;
+                if let Some(mut shared_first_start) = lock.take() {
+                    *shared_first_start = FirstStart::Done;
                 }
-                deploying.await
+                deployment.await
             }
         }
     };
 
-    if let Some(mut state) = lock {
-        *state = first_start_outcome(world, &deployed).await;
+    // If this first event still holds the lock, it tells the waiting events how the start went.
+    if let Some(mut shared_first_start) = lock {
+        *shared_first_start = first_start_outcome(world, &deploy_result).await;
     }
-    deployed
+    deploy_result
 }
 
 /// Waits until the first event of this Redis has deployed, unless this event is the first.
@@ -111,7 +116,8 @@ async fn await_turn(world: &World) -> DeploymentTurn {
         return DeploymentTurn { first_start: FirstStart::Done, lock: None };
     }
 
-    // This wait has no end, because the first event has a timeout of its own.
+    // The loop waits again after each timeout. It needs no limit, because the first event has a
+    // timeout of its own and then releases the lock.
     let mut locking = pin!(case.subject.first_start(case.redis, case.repetition).lock_owned());
     let state = loop {
         let timeout = world.stage.default_timeout();
@@ -136,13 +142,13 @@ fn shares_first_start(case: &Case) -> bool {
 }
 
 /// Returns the result of the first event's deployment, for the other events to adopt.
-async fn first_start_outcome(world: &World, deployed: &StepResult) -> FirstStart {
+async fn first_start_outcome(world: &World, deploy_result: &StepResult) -> FirstStart {
     // The result may still change after this step if a difference from production can explain the
     // failure, if the API server refused an object, or if a limit of this machine was hit.
     let is_final = !assumed::can_explain_failed_start(&world.stage)
         && world.stage.refused_objects.is_empty()
         && world.stage.limit_hit().await.is_none();
-    match (deployed, &world.engine.event_row) {
+    match (deploy_result, &world.engine.event_row) {
         (Err(failure), Some(row)) if failure.is_violation() && is_final => FirstStart::Failed(
             Box::new(row.clone()),
             failure.to_string(),
@@ -155,6 +161,7 @@ async fn first_start_outcome(world: &World, deployed: &StepResult) -> FirstStart
 /// Returns a failure if the API server would refuse the workload, whatever its missing files hold.
 fn certain_refusal(workload: &Object) -> Option<Failure> {
     let refusal = workload.refusals().into_iter().next()?;
+    // A workload with an unfilled placeholder, for example, is refused only in its present form.
     let is_untestable = workload.obstacle().is_some();
     if is_untestable {
         return None;
@@ -168,16 +175,19 @@ fn certain_refusal(workload: &Object) -> Option<Failure> {
     Some(Failure::from(refused).standing_at([refusal.place]))
 }
 
-/// Returns the objects of the stage's set that are to be applied. `None` if the scenario's event
-/// cannot happen; the engine then has the reason.
+/// Returns the objects of the stage's set that are to be applied. Fails if their Redis cannot be
+/// tested.
+///
+/// If the scenario's event cannot happen, such as a failover without replicas, records the reason
+/// in `world.engine` and returns `None`.
 pub(super) async fn objects_to_apply(world: &mut World) -> StepResult<Option<Vec<Object>>> {
     let set = world.stage.set()?;
-    let (written, _) =
+    let (needed_as_written, _remark_on_unrelated) =
         world.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
     let roles = world.stage.roles()?;
-    let written_roles = Roles::of(&written);
+    let written_roles = Roles::of(&needed_as_written);
     if roles.redis.is_empty() {
-        return Err(no_redis_failure(&set, &written, &written_roles));
+        return Err(no_redis_failure(&set, &needed_as_written, &written_roles));
     }
 
     let redis = world.stage.redis()?;
@@ -201,13 +211,17 @@ pub(super) async fn objects_to_apply(world: &mut World) -> StepResult<Option<Vec
     }
 
     let mut objects = relevant_objects(&set, &roles, &redis);
-    remove_applications(&mut objects, &world.stage.case, &applications, &written);
+    remove_applications(&mut objects, &world.stage.case, &applications, &needed_as_written);
+    // Add the namespaces, Services and policies that the applications' connections depend on.
     applications.add_surroundings(&redis.role, &mut objects);
     limit_replicas(&mut objects, &mut world.stage, &roles, &redis)?;
     Ok(Some(objects))
 }
 
 /// Returns the failure for a set in which no container runs Redis once it has its stand-ins.
+///
+/// The written manifests may still have a Redis, whose config file is missing. If the API server
+/// would refuse that workload anyway, this is the failure. Otherwise the scenario is skipped.
 fn no_redis_failure(set: &ManifestSet, written: &ManifestSet, written_roles: &Roles) -> Failure {
     if let [only] = written_roles.redis.as_slice()
         && let Some(workload) = set.get(&only.server.id.workload)
@@ -227,7 +241,8 @@ fn check_servers(
 ) -> StepResult {
     let servers = peers(roles, &redis.role);
 
-    // An empty stand-in for a config file would decide what Redis keeps.
+    // If a `redis.conf` is in no manifest, it gets an empty stand-in. The test would then judge the
+    // defaults of Redis, and not the user's settings.
     for &(server, is_sentinel) in &servers {
         let needs_real_config = is_sentinel || server.id == redis.role.server.id;
         if needs_real_config && let Some(reason) = invented_config(written_roles, server) {
@@ -253,8 +268,8 @@ fn relevant_objects(set: &ManifestSet, roles: &Roles, redis: &RedisUnderTest) ->
     if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() }
 }
 
-/// Removes the applications, if the case is an event or starts them itself. `redis_needs` holds the
-/// objects that Redis needs.
+/// Removes the applications from the objects, if the scenario tests an event or starts the
+/// applications itself later. `redis_needs` holds the objects that Redis needs.
 fn remove_applications(
     objects: &mut Vec<Object>,
     case: &Case,
@@ -317,14 +332,15 @@ pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> StepResul
 
     world.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
     world.engine.applied_objects = objects;
-    let started = world.run().await.map(drop);
+    // The first call of `run` starts the engine. Its result is returned only after the reset below.
+    let start_result = world.run().await.map(drop);
 
     // Outside of an event's scenario, any later step may measure time. So the waits must have their
     // real length again.
     if world.stage.case.tagged_event().is_none() {
         target.skip_waits(Skip::default());
     }
-    started
+    start_result
 }
 
 /// Collects the engine's input from the stage.
@@ -357,9 +373,11 @@ async fn pods_are_ready(target: &dyn Target, workload: &ObjectKey, replicas: u64
         Ok(if ready as u64 >= replicas {
             Poll::Ready(())
         } else {
+            // The description and the time left are only for the progress display.
             Poll::Pending(String::new(), Duration::ZERO)
         })
     });
-    // `drop` hides this wait from the progress display, which shows what the start waits for.
+    // `watched` passes the progress of this wait to its first argument, which discards it. So the
+    // progress display keeps showing what the start itself waits for.
     wait::watched(drop, wait::pause(HEAD_START).then(|()| poll)).await
 }

@@ -27,8 +27,9 @@ pub(in crate::scenario::steps) fn unless_stalled(run: &SurvivalRun, failure: Fai
     failure.inconclusive_if_stalled(run.stall().map(|stall| format!("{MACHINE_STALLED} ({stall})")))
 }
 
-/// Whether a single Redis lost writes from before the fault, in a scenario that has only clients
-/// that keep writing.
+/// Whether a Redis without replicas lost writes that were made before the fault, in a scenario
+/// whose only writes come from clients that keep writing. All their writes count as made during the
+/// event, even those that were acknowledged long before the fault.
 fn lost_earlier_writes(observation: &EventObservation, shard: usize) -> bool {
     let shard = &observation.shards[shard];
     let has_test_data_from_before_event = shard.acknowledged != 0;
@@ -58,10 +59,14 @@ impl World {
         if !failure.is_violation() {
             return failure;
         }
-        Box::pin(try_findings(self, run, failure, symptoms)).await.unwrap_or_else(|failure| failure)
+        // An `Err` means that the manifests are not at fault, or that the diagnosis has failed.
+        // That failure then replaces the violation.
+        let diagnosed = Box::pin(try_findings(self, run, failure, symptoms)).await;
+        diagnosed.unwrap_or_else(|replacement| replacement)
     }
 
-    /// Runs the rules on the symptoms. Findings about a chart point at its values.
+    /// Runs the rules on the symptoms. If the manifests come from a Helm chart, the findings point
+    /// at the chart's values, which is where the user can fix them.
     pub(super) async fn diagnose(
         &self,
         plan: &SurvivalPlan,
@@ -88,11 +93,14 @@ impl World {
             Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
         }
 
-        // A Redis without a login fails the scenario of an event of `verify PATH`. For any other
-        // step about data or recovery, it is at most a warning.
+        // A Redis that serves clients without a login fails the scenario of an event of `verify
+        // PATH`. Any other step is about data or recovery, so there such a finding becomes a
+        // warning, and one that could not be tested is dropped.
         if self.stage.case.tagged_event().is_none() {
             diagnosis.findings.retain(|finding| {
-                !is_about_login(finding) || finding.severity != Severity::Untested
+                let is_untested_login =
+                    is_about_login(finding) && finding.severity == Severity::Untested;
+                !is_untested_login
             });
             for finding in diagnosis.findings.iter_mut().filter(|finding| is_about_login(finding)) {
                 finding.severity = Severity::Warning;
@@ -117,7 +125,8 @@ pub(in crate::scenario::steps) async fn unhealthy_failure(
         settled_state.problems.iter().map(|problem| problem.text.as_str()).collect();
     let first_problem = problems.first().copied().unwrap_or_default();
 
-    // `titled` ignores a text that is not valid as a title, so the last valid one is used.
+    // The titles go from general to specific. `titled` ignores a text that is not valid as a title,
+    // such as one that is too long, so the most specific valid one is used.
     let failure = Failure::violated(format!("{headline}: {}", problems.join("; ")))
         .titled("Redis does not become healthy")
         .titled(headline)
@@ -136,8 +145,9 @@ pub(in crate::scenario::steps) async fn lost_writes_failure(
 ) -> Failure {
     let mut symptoms = check(&run.observation.borrow()).symptoms;
     symptoms.retain(|symptom| symptom.kind.is_loss());
-    // A single Redis that lost writes from before the fault has lost stored data, and not only
-    // writes that were in flight between two masters.
+    // When a single Redis is replaced, the old and the new pod may both be masters for a moment,
+    // and a loss is then put down to that. But if writes from before the fault are gone too, the
+    // stored data was lost, so the symptom is corrected.
     for symptom in &mut symptoms {
         if let SymptomKind::LostInFlight { shard, two_masters: true } = symptom.kind
             && lost_earlier_writes(&run.observation.borrow(), shard)
@@ -168,8 +178,9 @@ pub(in crate::scenario::steps) async fn causes_of_lost_keys(
     };
     run.collect_evidence().await?;
 
-    // The rules get an edited copy of the observation, because the engine's own writes were not
-    // read back. There is only one shard.
+    // The rules expect a read-back, which says how many of the engine's own writes are lost. There
+    // is none here, so a copy of the observation gets one that is made from the number of keys.
+    // `lost_keys` has made sure that there is only one shard.
     let mut observation = run.observation.borrow().clone();
     let symptom = Symptom {
         kind: SymptomKind::Lost { shard: 0 },
@@ -229,7 +240,8 @@ fn keys_around_restart(
     Some(KeyCounts { before: old_state.keys, after: new_state.keys })
 }
 
-/// Returns the symptoms of the deployment as the engine last saw it.
+/// Records the engine's last view of the deployment as its final state, and returns the symptoms of
+/// that state.
 fn current_symptoms(run: &SurvivalRun) -> Vec<Symptom> {
     run.record_problems(SettledState { view: run.view(), problems: Vec::new(), waited_ms: 0 })
 }
@@ -259,6 +271,7 @@ pub(in crate::scenario::steps) async fn explain_missing_promotion(
             .titled("no master has a replica that could take over")
             .fixed_by("Give each master a replica on another node.")
     };
+    // This gives at most one symptom: none if there was no replica, or if the old master is back.
     let symptoms = Vec::from_iter(run.record_failed_election());
     world.with_findings(run, failure, symptoms).await
 }
@@ -297,6 +310,7 @@ async fn try_findings(
     if is_unhealthy {
         skip_if_tool_is_missing(&observation, &run.plan)?;
     }
+    // If Redis is unhealthy and a container crashes, the crash says more than the step's failure.
     let failure = match crash {
         Some(crash) if is_unhealthy => crash,
         _ if symptoms.iter().any(|symptom| symptom.kind.depends_on_time()) => {
@@ -310,6 +324,8 @@ async fn try_findings(
         symptom.severity = Severity::Error;
     }
     let mut findings = world.diagnose(&run.plan, &observation, &symptoms).await.findings;
+    // If no finding is an error, and one says that the cause could not be tested, skip the
+    // scenario.
     if let Some(worst) = findings.iter().max_by_key(|finding| finding.severity)
         && worst.severity == Severity::Untested
     {

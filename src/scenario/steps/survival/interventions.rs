@@ -48,15 +48,16 @@ pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Survival
     let case = &world.stage.case;
 
     let stand_in_assumptions = settings_of_later_versions(world, run);
-    let has_acted = world.fault_timeline.has_acted_before(world.step_index);
-    let mut assumptions = start_assumptions(case, &observation, has_acted);
+    let follows_when_step = world.fault_timeline.has_acted_before(world.step_index);
+    let mut assumptions = start_assumptions(case, &observation, follows_when_step);
     assumptions.extend(stand_in_assumptions);
     world.stage.assumptions.extend(assumptions);
 
     // The scenario of an event reports the errors of the start among its own findings. A mutant is
     // a deliberately broken copy of the manifests, so its errors are not those of the system.
     let has_failure = observation.failed_job.is_some() || !observation.early_starts.is_empty();
-    if has_failure && case.tagged_event().is_none() && case.mutant.is_none() {
+    let should_report_here = case.tagged_event().is_none() && case.mutant.is_none();
+    if has_failure && should_report_here {
         record_start_errors(world, run, &observation).await;
     }
 }
@@ -76,8 +77,9 @@ async fn record_start_errors(world: &World, run: &SurvivalRun, observation: &Eve
         if finding.severity == Severity::Error {
             start_history.record_error(finding, None);
         } else if rules::is_unformed_cluster(&finding) {
-            // The run itself may be why the set-up failed. The assumptions decide the verdicts, and
-            // this warning only shows the log.
+            // The job that forms the Cluster has failed, but perhaps only because this run differs
+            // from production. So it is only a warning, which shows the job's log. The assumptions
+            // decide what that means for the verdicts.
             start_history.record_error(Finding { severity: Severity::Warning, ..finding }, None);
         }
     }
@@ -90,7 +92,8 @@ pub(super) fn is_system_wide_error(symptom: &Symptom) -> bool {
 }
 
 /// Returns an assumption for each setting that a running stand-in accepts, but on which the real
-/// image would exit.
+/// image would exit. For example, a stand-in with Redis 7 accepts `appenddirname`, and the image
+/// `redis:6` does not.
 fn settings_of_later_versions(world: &World, run: &SurvivalRun) -> Vec<Assumption> {
     let view = run.view();
     let mut assumptions = Vec::new();
@@ -115,12 +118,12 @@ fn settings_of_later_versions(world: &World, run: &SurvivalRun) -> Vec<Assumptio
 /// Returns an assumption for each workload that the run restarted, and one if it formed the
 /// Cluster.
 ///
-/// `has_acted` says that a `When` step came before this start. The scenario then tests its own way
-/// to deploy.
+/// `follows_when_step` says that a `When` step came before this start, such as one that runs the
+/// user's install commands. The scenario then tests its own way to deploy.
 fn start_assumptions(
     case: &Case,
     observation: &EventObservation,
-    has_acted: bool,
+    follows_when_step: bool,
 ) -> Vec<Assumption> {
     // If the scenario tests the very work that the run did, the assumption `Decides`: neither a
     // pass nor a failure counts. Otherwise it `Helps`: a pass counts, and the report names the
@@ -152,10 +155,10 @@ fn start_assumptions(
                      that forms it"
                 .to_owned(),
         };
-        // A generic scenario is one that applies to any manifests.
-        let tests_forming =
-            !case.is_generic() && (has_acted || may_be_about_forming(case, observation));
-        let effect = if tests_forming || tests_deploying {
+        // A generic scenario applies to any manifests, so it is never about how this Cluster forms.
+        let tests_cluster_forming =
+            !case.is_generic() && (follows_when_step || may_be_about_forming(case, observation));
+        let effect = if tests_cluster_forming || tests_deploying {
             VerdictEffect::Decides
         } else {
             VerdictEffect::Helps
@@ -172,8 +175,9 @@ fn start_assumptions(
 
 /// Whether the scenario may check how the Cluster was formed.
 ///
-/// A scenario without a fault checks the state after the start. If the set-up job failed, that
-/// state is the work of the run.
+/// A scenario with a fault is about the recovery instead. One without a fault checks the state
+/// after the start. That state is suspect as a whole if the set-up job failed, and otherwise only
+/// if a step asks for the layout, as with `CLUSTER NODES`.
 fn may_be_about_forming(case: &Case, observation: &EventObservation) -> bool {
     let steps = &case.scenario.steps;
     if steps.any_has(Property::InjectsFault) {

@@ -38,7 +38,8 @@ use crate::{
 use std::collections::BTreeMap;
 
 impl World {
-    /// Returns the scenario's row in the table of events; `None` if it is not tagged with an event.
+    /// Takes the scenario's row for the table of events, and completes its findings. Returns `None`
+    /// if the scenario is not tagged with an event.
     #[must_use]
     pub(crate) fn event_row(&mut self, result: &ScenarioResult) -> Option<Survival> {
         let mut row = take_or_build_row(self, result)?;
@@ -69,6 +70,7 @@ impl World {
             .map(|applications| applications.names.clone())
             .unwrap_or_default();
         let case = &self.stage.case;
+        // The report may list the failover of this Redis under another workload.
         let failover_under = case
             .subject
             .representatives
@@ -113,6 +115,7 @@ impl World {
     /// any. If the Redis is one of several servers, the commands name its service, because they
     /// would otherwise hit all servers.
     fn compose_commands(&self, event: Event, redis: &RedisUnderTest) -> Option<String> {
+        // These are alternatives, separated by commas, such as `restart, up --force-recreate`.
         let commands = match event.traits().compose_name_without_volume {
             Some(commands) if redis.data_in_container => commands,
             _ => event.in_compose()?,
@@ -122,7 +125,7 @@ impl World {
         }
 
         // No Compose command hits only one of a service's containers.
-        if redis.role.server.replicas > Some(1) {
+        if redis.role.server.replicas.is_some_and(|replicas| replicas > 1) {
             return None;
         }
 
@@ -141,8 +144,9 @@ impl World {
         why_event_cannot_happen(&roles, &redis.role, Event::AllPodsDeleted).is_none()
     }
 
-    /// Returns the file that defines this Redis, if the deployment was joined from several paths
-    /// and is named after a path that does not contain that file.
+    /// Returns the file that defines this Redis, if the deployment's name does not lead to it. For
+    /// example, the paths `app` and `redis` are joined into one deployment that is named after
+    /// `app`, and the Redis is in `redis/statefulset.yaml`.
     fn other_file_of(&self, redis: &RedisUnderTest) -> Option<String> {
         let subject = &self.stage.case.subject;
         let file = &redis.role.server.id.place.file;
@@ -165,6 +169,8 @@ pub(in crate::scenario::steps) async fn explain_crashes(
     for member in run.view().members {
         let pod = run.deployment.pod(&member);
         let server = run.deployment.server(&member)?;
+        // Look at the server's container, and then at a sidecar that cannot start. A sidecar that
+        // only lacks its image on this machine is no fault of the manifests.
         let blocked_sidecar = member
             .blocked_sidecar
             .iter()
@@ -178,6 +184,8 @@ pub(in crate::scenario::steps) async fn explain_crashes(
         let failure = world.stage.diagnose_failed_start(workload, &member.pod, &obstacle).await;
         let cause = match failure.cause() {
             Some(cause) if failure.is_violation() => cause,
+            // The manifests are not known to be at fault. That does not matter if the server
+            // answers anyway, and otherwise it ends the scenario.
             _ if member.answers() => continue,
             _ => return Err(failure),
         };
@@ -209,15 +217,18 @@ async fn finish_observation(
     }
     let comparison = Box::pin(run.finish()).await?;
     if world.stage.case.tagged_event().is_some() && ended_healthy(run) {
+        // Record whether the applications could still connect with their own settings.
         Box::pin(run.try_connections()).await?;
     }
     world.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
     world.engine.last_comparison = Some(comparison);
 
+    // `after` is the state at the end of the wait for recovery, if there was such a wait.
     if run.observation.borrow().after.is_some() {
         explain_crashes(world, run).await?;
     }
 
+    // After an upgrade, also test the way back. For any other event this does nothing.
     let claim_deletion = Box::pin(super::upgrade::claim_deletion(world)).await?;
     if let Err(error) = Box::pin(run.roll_back(claim_deletion)).await {
         world.stage.case.subject.remark(format!("the rollback was not tested: {error}"));
@@ -232,7 +243,10 @@ async fn finish_observation(
             Failure::broken(reason).due_to(event_verdict.stalled.then_some(Circumstance::Stall))
         );
     }
-    if event_verdict.recovered == Some(false) || !observation.before.problems.is_empty() {
+    // `recovered` is `None` if the recovery was not checked.
+    let has_failed_to_recover = event_verdict.recovered == Some(false);
+    let was_unhealthy_at_start = !observation.before.problems.is_empty();
+    if has_failed_to_recover || was_unhealthy_at_start {
         skip_if_tool_is_missing(&observation, &run.plan)?;
     }
     if event_verdict.recovered == Some(true) {
@@ -246,7 +260,8 @@ fn ended_healthy(run: &SurvivalRun) -> bool {
     run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty())
 }
 
-/// Returns all findings for the faults so far, warnings included.
+/// Ends the faults that still last, waits for recovery, and returns all findings for the faults so
+/// far, warnings included.
 pub(in crate::scenario::steps) async fn observed_findings(
     world: &mut World,
 ) -> StepResult<Vec<Finding>> {
@@ -307,6 +322,7 @@ fn verdict_for(findings: &[Finding], event_verdict: &EventVerdict) -> StepResult
     let message = lines.join("\n");
 
     let places = worst_findings.iter().filter_map(|finding| finding.place.clone());
+    // If no rule knows a cause and Redis was only too slow, the failure is marked as a timeout.
     let is_timeout = worst_findings.iter().copied().all(rules::is_unexplained)
         && has_only_timeouts(event_verdict);
     match worst {
@@ -348,7 +364,8 @@ fn measured_row(
 ) -> Survival {
     let ObservationDiagnosis { findings, causes, race } = diagnosis;
 
-    // A stand-in may be why Redis does not start.
+    // If Redis never started and no finding blames the manifests for it, a stand-in may be why. The
+    // event then counts as not tried.
     let may_be_due_to_stand_in =
         event_verdict.fate == Fate::NeverStarts && worst_severity(&findings) == Severity::Untested;
     let fate = if may_be_due_to_stand_in { Fate::NotTried } else { event_verdict.fate };
@@ -364,7 +381,9 @@ fn measured_row(
     row.causes = causes;
     row.pods = event_verdict.pods;
 
-    // Fates are ordered from best to worst, and those up to `Waits` keep all writes.
+    // `race` is set if a rule knows a race that can lose writes at this event, so that a good
+    // result may be luck. Fates are ordered from best to worst, and those up to `Waits` keep all
+    // writes.
     let kept_data_despite_race = race.is_some() && fate <= Fate::Waits;
     row.details = Details {
         in_flight: event_verdict.in_flight,
@@ -414,7 +433,7 @@ fn open_files_failure(outcome: &Outcome) -> Option<Failure> {
 }
 
 /// Adds the findings that follow from the image tags alone, for a scenario whose images did not
-/// run.
+/// run. A finding that the list has already is not added again.
 fn add_image_tag_findings(world: &World, findings: &mut Vec<Finding>) {
     // Manifests without a Redis have no plan.
     let Ok(plan) = deploy::plan(world) else { return };
@@ -427,7 +446,9 @@ fn add_image_tag_findings(world: &World, findings: &mut Vec<Finding>) {
     findings.extend(from_tags);
 }
 
-/// Takes the row of a judged event. If the scenario ended earlier, builds a row from its outcome.
+/// Takes the row that [`judge`] has stored. If the scenario ended before that, builds a row from
+/// its outcome: a failure then means that Redis never started, and a pass that the event could not
+/// happen.
 fn take_or_build_row(world: &mut World, result: &ScenarioResult) -> Option<Survival> {
     let event = world.stage.case.tagged_event()?;
     let mut row = world.empty_event_row(event, Fate::NotTried);
@@ -472,7 +493,8 @@ fn blame_refused_object(error: &mut Finding, refused: &[RefusedObject], is_unexp
     rules::blame_refusal(error);
 }
 
-/// Whether the error names the refused object, but points at another location.
+/// Whether the error names the refused object, but points at another location. For example, an
+/// error at a pod says `configmap "redis" not found`, and that ConfigMap was refused.
 fn names_object_but_points_elsewhere(error: &Finding, refusal: &RefusedObject) -> bool {
     let mention = format!("{} \"{}\"", refusal.key.kind.to_lowercase(), refusal.key.name);
     error.text.to_lowercase().contains(&mention) && error.place.as_ref() != Some(&refusal.place)

@@ -106,7 +106,8 @@ pub(super) async fn recovered_run(world: &mut World) -> StepResult<Rc<SurvivalRu
 pub(super) async fn inject_event(world: &mut World, event: Event) -> StepResult {
     let is_in_event_table = world.stage.case.tagged_event().is_some();
     let faults = match injectors::split_faults(event) {
-        // The table of events has another scenario for the last fault.
+        // The table of events tests `failover` in two scenarios. This one crashes the master, and
+        // another one injects the last fault, the freeze, into a fresh deployment.
         Some([first_faults, _last_fault]) if is_in_event_table => first_faults,
         _ => injectors::injector_for(event),
     };
@@ -116,22 +117,26 @@ pub(super) async fn inject_event(world: &mut World, event: Event) -> StepResult 
 /// Injects these faults of an event, and records them. Before that, it fails unless Redis has
 /// recovered from any earlier event.
 async fn inject_faults(world: &mut World, event: Event, faults: FaultInjector) -> StepResult {
+    // Later steps may check that applications listen again, so record their state before the fault.
     Box::pin(workers::watch_listeners(world)).await?;
     let run = recovered_run(world).await?;
     if event.changes_manifests() {
         upgrade::prepare_upgrade(world, &run).await?;
     }
-    // Let the writes get older than the loss that the scenario allows.
+    // If the scenario allows the loss of the last 5 seconds, some writes must be older than that.
+    // Otherwise its check could not fail.
     world.age_writes(&run).await?;
 
     let is_in_event_table = world.stage.case.tagged_event().is_some();
-    run.inject(event, faults, is_in_event_table).await?;
+    // In a scenario of that table, no other step injects or measures anything.
+    let is_only_action = is_in_event_table;
+    run.inject(event, faults, is_only_action).await?;
     let run = upgrade::run_after_event(world, run);
     world.record_faults(&run);
     world.engine.is_after_event = true;
 
-    // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the
-    // user's must not pass without its event.
+    // An event may be impossible, such as a failover without replicas. The table of `verify PATH`
+    // just says so in its row. But a user's guarantee must not pass without its event.
     match &run.observation.borrow().skipped {
         Some(reason) if !is_in_event_table => {
             Err(Failure::skipped(format!("{event} cannot happen: {reason}")))
@@ -218,6 +223,7 @@ async fn no_write_is_lost(world: &mut World) -> StepResult {
     let run = run.ok_or_else(|| {
         Failure::broken("this step needs an event: When \"power-cut\" happens to it")
     })?;
+    // Judging reads the writes back. An earlier step may have done that already.
     if run.observation.borrow().shards.iter().all(|shard| shard.read_back.is_none()) {
         judge::judge(world, &run).await?;
     }
@@ -225,6 +231,7 @@ async fn no_write_is_lost(world: &mut World) -> StepResult {
     let event_verdict = survival::check::check(&run.observation.borrow());
     match describe_loss(&event_verdict) {
         Some(loss) => Err(diagnose::lost_writes_failure(world, &run, loss).await),
+        // All writes are kept. The report still mentions code that could delete keys in bulk later.
         None => Box::pin(later_loss::qualify_deletions(world)).await,
     }
 }

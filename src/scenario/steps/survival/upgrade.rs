@@ -33,6 +33,8 @@ impl World {
 
         let old = load_old_manifests(self).await?;
         let (new, applications) = Box::pin(load_new_manifests(self)).await?;
+        // `docker compose up` passes an anonymous volume on to the new container, so it gets a
+        // claim.
         let mut new = keep_anonymous_volumes(&new);
         let Some(old_index) = old.counterpart(&new, new_index) else {
             let workload = self.stage.redis()?.workload;
@@ -56,7 +58,8 @@ impl World {
             Err(failure) => Err(failure),
         };
 
-        // Switch back, even if the deployment failed.
+        // Switch back, even if the deployment failed. A row that a failed start has left for the
+        // table of events is about the old version, so it is dropped.
         self.stage.replace_set(Arc::new(new));
         self.stage.applications = Some(applications);
         self.stage.case.redis = selected_redis;
@@ -94,15 +97,18 @@ async fn load_new_manifests(
     world: &mut World,
 ) -> StepResult<(Arc<ManifestSet>, Arc<ApplicationAnalysis>)> {
     let subject = Arc::clone(&world.stage.case.subject);
+    // With a mutant, the stage holds the changed copy already, and that is the new version.
     if world.stage.case.mutant.is_some() {
         return Ok((world.stage.set()?, world.stage.applications()?));
     }
 
+    // A chart may render other objects for an upgrade than for a first installation, depending on
+    // what is installed. So the new manifests are rendered again, over the old ones.
     let first_installation =
         subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
-    let old_as_written = subject.all_old_manifests().await.transpose();
-    let old_as_written = old_as_written.map_err(|error| Failure::from(error.as_ref()))?;
-    let old = old_as_written.as_ref().unwrap_or(&first_installation);
+    let old_named_by_user = subject.all_old_manifests().await.transpose();
+    let old_named_by_user = old_named_by_user.map_err(|error| Failure::from(error.as_ref()))?;
+    let old = old_named_by_user.as_ref().unwrap_or(&first_installation);
     old.register_secrets(world.stage.evidence().redactor());
 
     let upgraded = subject
@@ -110,7 +116,7 @@ async fn load_new_manifests(
         .await
         .map_err(|reason| Failure::skipped(format!("at the upgrade, {reason}")))?;
     let Some(new) = upgraded else {
-        // An upgrade applies the same manifests as a first installation.
+        // The upgrade applies the same objects as a first installation, which the stage holds.
         return Ok((
             world.stage.set()?,
             Arc::new(ApplicationAnalysis::for_upgrade(old, &first_installation)),
@@ -135,16 +141,21 @@ fn with_matching_volumes(
         Roles::of(set).redis.into_iter().nth(index).map(|redis| redis.data.volume)
     };
 
-    // An anonymous volume guarantees nothing, unless the new container gets it too.
+    // The old Redis may keep its data on an anonymous volume. That gets a claim, and so outlives
+    // the pod, only if the new Redis has its data on the same volume.
     let with_anonymous = keep_anonymous_volumes(old);
     let is_passed_on = data_volume(&with_anonymous, old_index) == data_volume(new, new_index);
     let old = if is_passed_on { with_anonymous } else { old.clone() };
 
+    // The same volume must have the same claim name in both versions, or the upgrade would lose it.
     with_claim_names_of(new, old)
 }
 
 /// Replaces the placeholder values that the run invented for one version with the real values of
 /// the other version, and records that as an assumption.
+///
+/// For example, only the new manifests have the Secret with the password. With an invented password
+/// in the old ones, the upgrade would seem to change it.
 fn share_known_values(world: &mut World, old: &mut ManifestSet, new: &mut ManifestSet) {
     let changed_in_new = take_known_values(new, old);
     let changed_in_old = take_known_values(old, new);
@@ -182,6 +193,7 @@ pub(super) async fn claim_deletion(world: &World) -> StepResult<Option<String>> 
 
 /// Gives the run the manifests to upgrade to.
 pub(super) async fn prepare_upgrade(world: &mut World, run: &SurvivalRun) -> StepResult {
+    // If the run already uses the stage's own set, no old version was deployed to upgrade from.
     if Arc::ptr_eq(&run.plan.set, &world.stage.set()?) {
         return Ok(());
     }
@@ -190,7 +202,8 @@ pub(super) async fn prepare_upgrade(world: &mut World, run: &SurvivalRun) -> Ste
     let namespaces = world.stage.missing_namespaces(&objects).await?;
     world.engine.applied_objects = [namespaces, objects].concat();
 
-    // The test clients must be admitted through each network policy, so new ones are applied first.
+    // A NetworkPolicy that comes with the new version could lock out the test clients in the middle
+    // of the upgrade. So the policies are applied now, and the test clients are admitted.
     let policies_and_namespaces = world
         .engine
         .applied_objects

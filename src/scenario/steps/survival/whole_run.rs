@@ -40,6 +40,7 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding
     let allows_loss = world.premises.allows_loss || world.premises.data_was_deleted;
     let reads_writes_back = !allows_loss;
     Box::pin(run.conclude(reads_writes_back)).await?;
+    // This adds the reasons for any crashes to the observation, where the rules read them.
     judge::explain_crashes(world, &run).await?;
     let mut observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
@@ -53,8 +54,9 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding
     let rules::ObservationDiagnosis { mut findings, race, .. } =
         world.diagnose(&plan, &observation, &symptoms).await;
 
-    // `race` is the id of a finding about a race that can lose writes. The run has seen only one of
-    // its outcomes, so the other is recorded as not checked.
+    // `race` is the id of a finding about a race that can lose writes, depending on which side
+    // wins. The run has seen only one order, so the other is recorded as not checked. The finding
+    // is kept although it is not proven.
     let has_writes_to_keep = !allows_loss && observation.shards.iter().any(has_writes);
     let race = if has_writes_to_keep { race } else { None };
     if let Some(id) = race {
@@ -67,7 +69,8 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding
         is_proven(finding, observation.stall.is_some()) || race == Some(finding.id.as_str())
     });
 
-    // A variant is a changed copy of the manifests, which overrides settings on purpose.
+    // A scenario may run on a variant, a changed copy of the manifests, whose `--appendonly yes`
+    // overrides the config file on purpose. A finding that a setting is overridden is noise then.
     let scenario_hashes = world.stage.written_manifests()?.hashes();
     let original = world.stage.case.subject.manifests().await;
     let is_variant = original.is_ok_and(|original| original.hashes() != scenario_hashes);
@@ -122,10 +125,12 @@ pub(crate) async fn check_writes(
     let mut remaining =
         RemainingChecks::from_steps(&world.stage.case.scenario.steps, world.step_index);
     if is_event {
-        // The check of an event allows every loss that the settings allow.
+        // The remaining check of an event is known after all: it allows every loss that the
+        // settings allow.
         remaining.has_unknown_check = false;
     } else if world.has_inserted_steps() {
-        // The user's own code may have more checks than it has run.
+        // A step that the user wrote in Rust may have further checks, which the feature does not
+        // list.
         remaining.has_unknown_check = true;
     }
     remaining.follows_allowed_loss = world.premises.allows_loss || world.premises.data_was_deleted;
@@ -165,11 +170,14 @@ pub(crate) async fn check_writes(
 struct RemainingChecks {
     /// The strictest bound on the time span of lost writes; `None` if no check sets one.
     bound: Option<Duration>,
-    /// One of the checks sets no bound, but might still fail on a loss.
+    /// Whether one of the checks sets no bound, but might still fail on a loss.
+    /// `the answer is "42"` is such a check, because the key that it reads may be lost.
     has_unknown_check: bool,
-    /// A step that ran has caused or allowed a loss, which looks the same as a later loss.
+    /// Whether a step that ran has caused or allowed a loss, for example by deleting the data. A
+    /// later loss looks the same as that one.
     follows_allowed_loss: bool,
-    /// A step that ran may have written data that only these checks can read back.
+    /// Whether a step that ran may have written data of its own, for example with `SET`. The test
+    /// clients have no record of that data, so only the remaining checks could have read it back.
     follows_own_writes: bool,
 }
 
@@ -190,7 +198,9 @@ impl RemainingChecks {
         let mut expects_total_loss = false;
         for step in checks {
             expects_total_loss |= Property::ChecksWrites.first_argument(step) == Some("all");
-            // "All acknowledged writes are lost" covers only the writes of the test clients.
+            // After "all acknowledged writes are lost", later checks cannot forbid a loss. But that
+            // step covers only the test clients. If the scenario has written data of its own, a
+            // later check may still need that data.
             if expects_total_loss && !remaining.follows_own_writes {
                 break;
             }
@@ -216,14 +226,17 @@ impl RemainingChecks {
     }
 }
 
-/// Whether the step may write data that the test clients do not record.
+/// Whether the step may write data that the test clients do not record. A step is assumed to do so
+/// unless it is known not to.
 fn may_write_own_data(step: &gherkin::Step) -> bool {
     use Property::{InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites, StartsRedis};
-    let is_known = [StartsRedis, InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites]
-        .iter()
-        .any(|known| known.applies_to(step));
+    let has_harmless_property =
+        [StartsRedis, InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites]
+            .iter()
+            .any(|property| property.applies_to(step));
     let is_built_in_check = step.ty == gherkin::StepType::Then && has_step_function(step);
-    Property::MayWrite.applies_to(step) || !(is_known || is_built_in_check)
+    let is_known_to_be_harmless = has_harmless_property || is_built_in_check;
+    Property::MayWrite.applies_to(step) || !is_known_to_be_harmless
 }
 
 /// Returns the time span of writes that this step allows to be lost; `None` if it sets no bound.
@@ -236,8 +249,11 @@ fn bound_on_loss(step: &gherkin::Step) -> Option<Duration> {
     Some(bound)
 }
 
-/// Describes the loss if it exceeds the bound. This reads the writes themselves, because a loss
-/// that no setting prevents has no symptom.
+/// Describes the loss if it exceeds the bound. A lost write from before the faults exceeds any
+/// bound.
+///
+/// This reads the writes themselves and not the symptoms, because a loss that the Redis settings do
+/// not promise to prevent has no symptom.
 fn loss_beyond(observation: &EventObservation, bound: Duration) -> Option<String> {
     let (lost_before_faults, lost_ms) = observation.lost_count_and_period_ms();
     if lost_before_faults > 0 {
@@ -283,18 +299,19 @@ fn has_writes(shard: &ShardRecord) -> bool {
     shard.acknowledged > 0 || !shard.writes.is_empty()
 }
 
-/// Returns the symptoms of the observation.
+/// Returns the symptoms of the observation, and may change its `event`.
 ///
 /// A scenario without an event is also checked as if its pod had been force-deleted, unless it
-/// allows a loss. If that shows lost writes, `observation.event` stays set to that event.
+/// allows a loss. If that shows lost writes, `observation.event` stays set to that event, so that
+/// the rules can explain the loss.
 fn find_symptoms(observation: &mut EventObservation, allows_loss: bool) -> Vec<Symptom> {
     let mut symptoms = check(observation).symptoms;
     if observation.event.is_some() || allows_loss {
         return symptoms;
     }
 
-    // A runbook procedure is not an event. It may end Redis without a grace period, so it must keep
-    // the writes that a forced deletion keeps.
+    // A procedure from a runbook, such as a restart with `kubectl`, is not an event. It may end
+    // Redis without a grace period, so it must keep the writes that a forced deletion keeps.
     observation.event = Some(Event::PodForceDeleted);
     let mut losses = check(observation).symptoms;
     losses.retain(|symptom| {

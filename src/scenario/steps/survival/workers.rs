@@ -1,12 +1,13 @@
 //! Steps that start the applications of a Redis, and check that they listen again after a fault.
 //!
-//! A worker listens if it waits in a blocking command such as `BLPOP`, or is subscribed to a
-//! channel. One that does not reconnect after a fault keeps running, but gets no more jobs. A
-//! listener is the record of one such workload that the run watches.
+//! A *worker* is an application that *listens*: it waits in a blocking command such as `BLPOP`, or
+//! is subscribed to a channel. One that does not reconnect after a fault keeps running, but gets no
+//! more jobs. The *run* ([`SurvivalRun`]) polls Redis, and keeps a record of each worker that it
+//! watches. That record is a *listener*.
 //!
-//! An event is a predefined disruption, such as a lost node, and its scenario has a row in the
-//! report's table of events. A remark is a note on the whole run. An [`Assumption`] is a recorded
-//! difference between the test and production.
+//! The steps serve two kinds of scenario. One is tagged with an *event*, a predefined disruption
+//! such as a lost node, and fills a row in the report's table of events. The other states a
+//! guarantee of its own, and only passes or fails.
 
 use super::unless_stalled;
 use crate::{
@@ -43,10 +44,11 @@ async fn start_applications(
     run: &SurvivalRun,
 ) -> StepResult<Vec<ListeningWorkload>> {
     let all_workers = world.stage.case.subject.workers().await;
-    let set = world.stage.set()?;
+    let manifests = world.stage.set()?;
     let workers: Vec<_> = all_workers.using_redis(&run.plan.redis.server.id.workload).collect();
+
     // `forbidden` lists the workloads that a worker needs, but that the user has not allowed to
-    // start.
+    // start. Each gets a remark, which is a note on the whole run in the report.
     for key in workers.iter().flat_map(|worker| &worker.forbidden) {
         world.stage.case.subject.remark(format!(
             "{key} was not started, because pods reach the network here: add it to \
@@ -56,13 +58,13 @@ async fn start_applications(
 
     let already_applied: BTreeSet<ObjectKey> =
         world.engine.applied_objects.iter().map(Object::key).collect();
-    apply_supporting_objects(world, &set, &already_applied).await?;
+    apply_supporting_objects(world, &manifests, &already_applied).await?;
 
     let needed_workloads: BTreeSet<&ObjectKey> =
         workers.iter().flat_map(|worker| &worker.needed_workloads).collect();
     let mut listeners = Vec::new();
     for workload in
-        set.workloads().filter(|workload| needed_workloads.contains(&workload.object.key()))
+        manifests.workloads().filter(|workload| needed_workloads.contains(&workload.object.key()))
     {
         let key = workload.object.key();
         let refusal = if already_applied.contains(&key) {
@@ -72,8 +74,10 @@ async fn start_applications(
         };
         let missing_image = describe_missing_image(world, &key)?;
 
+        // The other workloads, such as a worker's database, are only started and not watched.
         if workers.iter().any(|worker| worker.key == key) {
-            listeners.push(ListeningWorkload::for_workload(&workload, refusal.or(missing_image)));
+            let obstacle = refusal.or(missing_image);
+            listeners.push(ListeningWorkload::for_workload(&workload, obstacle));
         }
     }
     Ok(listeners)
@@ -82,16 +86,16 @@ async fn start_applications(
 /// Applies the missing namespaces, and each object that is not a workload and not yet applied.
 async fn apply_supporting_objects(
     world: &mut World,
-    set: &ManifestSet,
+    manifests: &ManifestSet,
     already_applied: &BTreeSet<ObjectKey>,
 ) -> StepResult {
-    let objects: Vec<Object> = set
+    let objects: Vec<Object> = manifests
         .objects
         .iter()
         .filter(|object| Workload::of(object).is_none() && !already_applied.contains(&object.key()))
         .cloned()
         .collect();
-    let namespaces = world.stage.missing_namespaces(&set.objects).await?;
+    let namespaces = world.stage.missing_namespaces(&manifests.objects).await?;
 
     for object in [namespaces, objects].concat() {
         apply_application(world, object).await?;
@@ -149,6 +153,7 @@ fn clamp_replicas(world: &mut World, object: &mut Object) {
     let clamped = replicas.clamp(1, MAX_PODS);
     object.json["spec"]["replicas"] = clamped.into();
 
+    // An assumption records this difference between the test and production for the report.
     let text = format!("{} was scaled from {replicas} to {clamped}", object.key());
     let assumption = Assumption::harmless(AssumptionKind::Invented, object.report_name(), text);
     assumed::announce(&mut world.stage, assumption);
@@ -167,8 +172,8 @@ fn listener_named(world: &World, name: &str) -> StepResult<ObjectKey> {
             .ok_or_else(|| Failure::skipped(format!("the example {name} does not run")));
     }
 
-    let set = world.stage.set()?;
-    let (workload, _container) = names::workload(set.as_ref(), name)?;
+    let manifests = world.stage.set()?;
+    let (workload, _container) = names::workload(manifests.as_ref(), name)?;
     Ok(workload.object.key())
 }
 
@@ -185,18 +190,20 @@ pub(crate) async fn watch_listeners(world: &mut World) -> StepResult {
         return Ok(());
     }
 
-    let set = world.stage.set()?;
+    let manifests = world.stage.set()?;
     let mut listeners = Vec::new();
-    for workload in set.workloads().filter(|workload| keys.contains(&workload.object.key())) {
+    for workload in manifests.workloads().filter(|workload| keys.contains(&workload.object.key())) {
         world.stage.require_program(&workload.object.key(), workload.object.name())?;
-        listeners.push(ListeningWorkload::for_workload(&workload, None));
+        let obstacle = None;
+        listeners.push(ListeningWorkload::for_workload(&workload, obstacle));
     }
 
     let run = world.run().await?;
     Ok(Box::pin(run.await_listeners(listeners)).await?)
 }
 
-/// Waits until Redis has recovered, and then until the workloads listen again.
+/// Waits until Redis has recovered, and then until the workloads listen again. Without a `limit`,
+/// their probes and restarts decide how long that may take.
 async fn watch_listeners_again(
     world: &mut World,
     run: &SurvivalRun,
@@ -211,6 +218,7 @@ async fn watch_listeners_again(
         ));
     }
 
+    // While a fault such as a freeze lasts, Redis cannot recover fully. A master is enough then.
     let settled_state = if run.has_lasting_fault() {
         run.await_masters(None).await?
     } else {
@@ -220,13 +228,15 @@ async fn watch_listeners_again(
         return Err(Failure::skipped(format!("Redis does not recover: {}", problem.text)));
     }
 
+    // An event starts test clients of its own, which end with the recovery of Redis.
     if world.stage.case.tagged_event().is_some() {
         run.stop_clients().await?;
     }
     Ok(Box::pin(run.await_listeners_again(limit)).await?)
 }
 
-/// Judges the watched workloads, or just the one that `only` names.
+/// Judges whether the watched workloads listen again, and reports the results. `only` limits this
+/// to one workload.
 fn judge_listeners(world: &mut World, run: &SurvivalRun, only: Option<&ObjectKey>) -> StepResult {
     let observation = run.observation.borrow();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
@@ -254,8 +264,9 @@ fn judge_listeners(world: &mut World, run: &SurvivalRun, only: Option<&ObjectKey
         if let Some(event) = event {
             finding.events.push(event);
         } else if finding.severity == Severity::Warning {
-            // Without an event, the scenario states a guarantee of its own. That forbids even a
-            // behaviour that the manifests may allow.
+            // For an event, a warning does not fail the step, because the manifests may allow the
+            // behaviour. A scenario without an event guarantees that the worker listens, so there
+            // it is an error.
             finding.severity = Severity::Error;
         }
     }
@@ -268,6 +279,7 @@ fn judge_listeners(world: &mut World, run: &SurvivalRun, only: Option<&ObjectKey
         return step_result.map_err(|failure| failure.with_findings(findings));
     };
 
+    // The fate in a row is that of the data, which this scenario does not test.
     let mut row = world.empty_event_row(event, Fate::NotTried);
     row.details.workers = results;
     row.details.findings = findings;
@@ -282,10 +294,12 @@ fn worker_result(world: &World, workload: String, listens: ListeningResult) -> W
     WorkerResult { workload, fault, listens }
 }
 
-/// Marks a row as one that tests only workers. If they were not tested, adds the reason.
+/// Marks a row in the table of events as one that tests only workers. If they were not tested, adds
+/// the reason.
 pub(super) fn mark_as_workers_only(world: &World, row: &mut Survival, outcome: &Outcome) {
     row.details.only_workers = true;
     match outcome {
+        // The workers were judged, and each result already says why it could not be tested.
         Outcome::Skipped { .. } if !row.details.workers.is_empty() => {}
         Outcome::Unsupported { reason, .. }
         | Outcome::Skipped { reason }
@@ -309,6 +323,7 @@ fn verdict_for(findings: &[Finding]) -> StepResult {
         }
         Severity::Error => Failure::violated(&worst.text),
     };
+    // `standing_at` adds the location in the manifests to the failure.
     Err(failure.standing_at(worst.place.clone()))
 }
 
@@ -320,6 +335,8 @@ async fn its_applications_run(world: &mut World) -> StepResult {
     if world.stage.case.subject.workers().await.is_empty() {
         return Err(Failure::skipped("no application may start: add --run-applications=WORKLOAD"));
     }
+    // If the event cannot happen to these manifests, nothing was deployed. The event's row gives
+    // the reason, and the steps do nothing.
     if world.engine.impossible_event_reason.is_some() {
         return Ok(());
     }
@@ -342,7 +359,8 @@ async fn its_applications_run(world: &mut World) -> StepResult {
         fault::cordon_node(run.target(), node).await?;
     }
 
-    // For an event on a single Redis, a container may count as ready as soon as its probes pass.
+    // To save time in an event on a single Redis, a container counts as ready as soon as its probes
+    // pass, without their delays. `--real-time` turns that off.
     let skips_probes = !run.plan.config.real_time
         && world.stage.case.tagged_event().is_some()
         && run.view().members.len() == 1;
@@ -396,10 +414,10 @@ async fn the_workload_listens_again(
     let key = listener_named(world, &name)?;
 
     let is_watched = find_listener(run.observation.borrow().listening.as_ref(), &key).is_some();
-    if !is_watched
-        && world.fault_timeline.last_fault_or_healing().is_some()
-        && world.has_inserted_steps()
-    {
+    let has_had_fault = world.fault_timeline.last_fault_or_healing().is_some();
+    // The first fault records how a workload listens only if it sees this step ahead. If the user's
+    // Rust code adds this step after the fault has run, there is nothing to compare with.
+    if !is_watched && has_had_fault && world.has_inserted_steps() {
         return Err(Failure::unprepared_by("the When of the first fault"));
     }
 
@@ -416,7 +434,8 @@ fn find_listener<'l>(
 }
 
 /// Adds a caveat, a note beside the pass, if the workload waits for jobs only in databases for
-/// which no other application is configured.
+/// which no other application is configured. For example, a worker that listens in database 1 gets
+/// no job from a producer that writes to database 0.
 fn qualify_lone_database(world: &mut World, run: &SurvivalRun, key: &ObjectKey) -> StepResult {
     let observation = run.observation.borrow();
     let Some(listener) = find_listener(observation.listening.as_ref(), key) else { return Ok(()) };
@@ -453,6 +472,8 @@ async fn every_worker_listens_again(world: &mut World) -> StepResult {
 
     let run = world.run().await?;
     let is_failover = world.stage.case.tagged_event() == Some(Event::Failover);
+    // Without a new master, the failover did not happen. The event's row says so, and no worker is
+    // judged.
     if is_failover && !has_promoted_replica(&run) {
         world.engine.impossible_event_reason = Some("no replica took over".into());
         return Ok(());

@@ -33,7 +33,8 @@ pub(in crate::scenario::steps) enum ImplicitUnit {
     Percent,
 }
 
-/// A number in seconds, bytes or percent, or a plain one.
+/// A number whose suffix has been applied: a time in seconds, a size in bytes, a percentage, or a
+/// plain number.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum ParsedAmount {
     Plain(f64),
@@ -43,8 +44,9 @@ enum ParsedAmount {
 }
 
 impl ParsedAmount {
-    /// Parses a number with an optional suffix. If `is_time` is set, `5m` means five minutes.
-    fn parse(text: &str, convention: SuffixConvention, is_time: bool) -> Option<Self> {
+    /// Parses a number with an optional suffix. If `m_means_minutes` is set, `5m` is five minutes.
+    /// Otherwise the `convention` decides what it is.
+    fn parse(text: &str, convention: SuffixConvention, m_means_minutes: bool) -> Option<Self> {
         let (number, suffix) = split_suffix(text)?;
         if let Some(seconds) = parse_seconds(text) {
             return Some(Self::Time(seconds));
@@ -52,7 +54,7 @@ impl ParsedAmount {
         if matches!(suffix, "%" | "percent") {
             return Some(Self::Percent(number));
         }
-        if suffix == "m" && is_time {
+        if suffix == "m" && m_means_minutes {
             return Some(Self::Time(number * 60.0));
         }
 
@@ -62,7 +64,8 @@ impl ParsedAmount {
             return Some(Self::Time(time.as_secs_f64()));
         };
 
-        // Outside Compose, `10k` may count anything.
+        // `10kb` and `10Ki` are sizes. `10k` is a size only for Compose; elsewhere it is ten
+        // thousand of anything.
         let is_compose_size = convention == SuffixConvention::Compose && !suffix.is_empty();
         let counts_bytes = suffix.contains(['b', 'B', 'i']) || is_compose_size;
         Some(if counts_bytes { Self::Size(size) } else { Self::Plain(size) })
@@ -131,6 +134,7 @@ fn parse_size(text: &str, convention: SuffixConvention) -> Option<f64> {
         "t" => 4,
         _ => return None,
     };
+    // `1kb`, `1Ki` and `1KiB` are 1024. A bare `1k` is 1000, except for Compose.
     match rest {
         "" if convention != SuffixConvention::Compose => Some(number * 1000_f64.powi(power)),
         "" | "b" | "i" | "ib" => Some(number * 1024_f64.powi(power)),
@@ -222,11 +226,13 @@ impl ExpectedValue {
         let high = high.into_number()?;
 
         let is_same_kind = low.has_unit() == high.has_unit() && low.is_time() == high.is_time();
+        // Zero needs no unit, as in `between 0 and 5 seconds`.
         if low.text != "0" && !is_same_kind {
             return Err(format!("{low} and {high} are not of one kind; give both a unit"));
         }
 
-        // `500m` to `2` descends for Redis, but is a valid range of cores for Kubernetes.
+        // It is not known yet whose suffixes apply, so only a range that descends for both is
+        // refused. `500m` to `2` descends for Redis, but is a valid range of cores for Kubernetes.
         let descends = |convention| {
             high.compare(&low.text, ImplicitUnit::Size(1.0), convention) == Ok(Ordering::Greater)
         };
@@ -258,12 +264,14 @@ impl ExpectedValue {
     ) -> Option<String> {
         use ParsedAmount::{Percent, Plain, Size, Time};
 
-        let is_time = matches!(unit, ImplicitUnit::Time(_) | ImplicitUnit::UnknownTime);
-        let amount = ParsedAmount::parse(&self.text, convention, is_time)?;
+        let m_means_minutes = matches!(unit, ImplicitUnit::Time(_) | ImplicitUnit::UnknownTime);
+        let amount = ParsedAmount::parse(&self.text, convention, m_means_minutes)?;
         match (amount, unit) {
+            // Kubernetes takes `500m` and `50%` as they are written.
             (Plain(_) | Percent(_), _) if convention == SuffixConvention::Kubernetes => {
                 Some(self.text.replace(' ', "").replace("percent", "%"))
             }
+            // A setting that counts bytes accepts a suffix, as in `8gb`.
             (Size(bytes), ImplicitUnit::Size(1.0)) => format_size(bytes, convention),
             (Size(number), ImplicitUnit::Size(factor))
             | (Time(number), ImplicitUnit::Time(factor)) => format_whole(number / factor),
@@ -274,8 +282,8 @@ impl ExpectedValue {
 
     /// Whether the text is a number, a size, a time or a version.
     pub(in crate::scenario::steps) fn is_amount(text: &str) -> bool {
-        let is_time = false;
-        ParsedAmount::parse(text, SuffixConvention::Redis, is_time).is_some()
+        let m_means_minutes = false;
+        ParsedAmount::parse(text, SuffixConvention::Redis, m_means_minutes).is_some()
             || parse_version(text).is_some()
     }
 
@@ -292,8 +300,8 @@ impl ExpectedValue {
             return None;
         }
 
-        let is_time = unit == ImplicitUnit::UnknownTime;
-        match ParsedAmount::parse(&self.text, convention, is_time)? {
+        let m_means_minutes = unit == ImplicitUnit::UnknownTime;
+        match ParsedAmount::parse(&self.text, convention, m_means_minutes)? {
             ParsedAmount::Time(_) => Some("seconds"),
             ParsedAmount::Size(_) => Some("bytes"),
             ParsedAmount::Plain(_) | ParsedAmount::Percent(_) => None,
@@ -311,6 +319,7 @@ impl ExpectedValue {
         const NO_NUMBER: &str =
             "it is not a number; compare a field of it or its length, or write the text in quotes";
 
+        // Whole numbers are compared exactly, because an `f64` would round large ones.
         if let Ok(actual) = actual.parse::<i128>()
             && let Ok(expected) = self.text.parse::<i128>()
         {
@@ -326,11 +335,13 @@ impl ExpectedValue {
             return Ok(actual.cmp(&expected));
         }
 
-        let is_time = matches!(unit, ImplicitUnit::Time(_) | ImplicitUnit::UnknownTime)
+        let m_means_minutes = matches!(unit, ImplicitUnit::Time(_) | ImplicitUnit::UnknownTime)
             || self.is_time()
             || parse_seconds(actual).is_some();
-        let actual_amount = ParsedAmount::parse(actual, convention, is_time).ok_or(NO_NUMBER)?;
-        let expected = ParsedAmount::parse(&self.text, convention, is_time).ok_or(NO_NUMBER)?;
+        let actual_amount =
+            ParsedAmount::parse(actual, convention, m_means_minutes).ok_or(NO_NUMBER)?;
+        let expected =
+            ParsedAmount::parse(&self.text, convention, m_means_minutes).ok_or(NO_NUMBER)?;
         let actual =
             in_unit_of_expected(actual_amount, expected, has_suffix(actual), unit, convention)?;
 
@@ -353,17 +364,20 @@ fn in_unit_of_expected(
 
     let number = actual.number();
     match (actual, expected, unit) {
+        // The kinds fit, so there is nothing to convert. A size may be compared with a plain number
+        // of bytes.
         (Plain(_) | Size(_), Plain(_), _)
         | (Size(_), Size(_), _)
         | (Time(_), Time(_), _)
         | (Percent(_), Percent(_), _)
         | (Plain(_), Percent(_), ImplicitUnit::Percent) => Ok(number),
 
-        // Zero needs no unit.
+        // An expected 0 needs no unit: `0s` is 0.
         (Time(_) | Percent(_), Plain(0.0), _) => Ok(number),
-        // In Kubernetes, a share of the pods is not a number of pods.
+        // `50%` equals 50, except in Kubernetes, where 50% of the pods are not 50 pods.
         (Percent(_), Plain(_), _) if convention != SuffixConvention::Kubernetes => Ok(number),
-        // A suffix such as the `m` of `48m` has been applied already.
+        // An actual `48m` was parsed as the plain number 48 million. Against a size, it counts
+        // bytes, whatever the unit of its field.
         (Plain(_), Size(_), _) if actual_has_suffix => Ok(number),
 
         // A bare number has the unit of its field. If that is unknown, it counts seconds or bytes.

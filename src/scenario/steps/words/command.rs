@@ -48,8 +48,11 @@ const SCOPES: &[(&str, CommandScope)] = &[
     ("COMMAND ECHO PUBLISH SPUBLISH TIME", CommandScope::Anywhere),
 ];
 
-/// The structure of a reply, for commands whose RESP 3 reply does not show it, or has other JSON
-/// pointers than the RESP 2 reply.
+/// The structure of a command's reply.
+///
+/// Version 3 of the Redis protocol (RESP 3) has maps and sets, and so shows the structure of most
+/// replies. A command has a layout here if its RESP 3 reply does not show the structure, or if a
+/// JSON pointer would find other values in it than in the RESP 2 reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum ReplyLayout {
     /// Names and values alternate.
@@ -58,7 +61,8 @@ pub(in crate::scenario::steps) enum ReplyLayout {
     Unordered,
     /// Entries of a stream, each with an id and then names and values.
     Entries,
-    /// The item at this position is the answer; the others describe it.
+    /// The item at this position is the answer, and the others describe it. For example, `BLPOP`
+    /// replies with the key and then the value.
     Record(usize),
 }
 
@@ -73,7 +77,7 @@ const LAYOUTS: &[(&str, ReplyLayout)] = &[
     ("BLPOP BRPOP BZPOPMAX BZPOPMIN", ReplyLayout::Record(1)),
 ];
 
-/// The position of the cursor among the words of a command.
+/// The position of the cursor among the words of a command, whose name has position 0.
 const CURSOR_POSITIONS: &[(&str, usize)] = &[("SCAN", 1), ("HSCAN SSCAN ZSCAN", 2)];
 /// Commands whose reply `redis-cli` prints as one item per line.
 const FLAT_LIST_COMMANDS: &str = "ACL|LIST ACL|USERS HGETALL HKEYS HMGET HPTTL HTTL HVALS KEYS LRANGE \
@@ -82,7 +86,8 @@ const FLAT_LIST_COMMANDS: &str = "ACL|LIST ACL|USERS HGETALL HKEYS HMGET HPTTL H
 /// Commands that reply 0 if they did nothing.
 const CONDITIONAL_COMMANDS: &str =
     "COPY EXPIRE EXPIREAT HSETNX LPUSHX MOVE MSETNX PEXPIRE PEXPIREAT RENAMENX RPUSHX SETNX SMOVE";
-/// Commands whose reply has fields that Redis names. In any other reply, an application names them.
+/// Commands whose reply has fields that Redis itself names, such as `used_memory` in `INFO`. In any
+/// other reply, such as that of `HGETALL`, an application has chosen the names.
 const REPORT_COMMANDS: &str = "ACL CLIENT CLUSTER CONFIG INFO MEMORY SENTINEL XINFO";
 /// The commands of Redis 8.2 and its Sentinel. The list is needed because a server replies "unknown
 /// command" to both a disabled command and a mistyped one.
@@ -116,7 +121,8 @@ impl fmt::Display for StepCommand {
 }
 
 /// Removes the redirections of standard error from a script, and replaces each `$(…)` with one
-/// word.
+/// word. Without that, a single call such as `redis-cli -a $(cat password) ping 2>&1` would seem to
+/// have shell operators.
 fn simplify_script(script: &str) -> String {
     let mut script =
         script.replace("2>/dev/null", "").replace("2> /dev/null", "").replace("2>&1", "");
@@ -131,7 +137,8 @@ impl StepCommand {
     /// Returns the command of a script that is a single call of `redis-cli` with its default
     /// output. `None` for any other script.
     pub(in crate::scenario::steps) fn from_script(script: &str) -> Option<Self> {
-        if ["--no-raw", "--csv", "--json", "--scan"].iter().any(|flag| script.contains(flag)) {
+        let output_flags = ["--no-raw", "--csv", "--json", "--scan"];
+        if output_flags.iter().any(|flag| script.contains(flag)) {
             return None;
         }
 
@@ -196,7 +203,8 @@ impl StepCommand {
         is_among(names, &self.name()) || is_among(names, &self.with_subcommand())
     }
 
-    /// Whether one of these space-separated options is among the words after the second argument.
+    /// Whether the command has one of these space-separated options. The first two arguments are
+    /// skipped, because they are a key and a value or the like: `SET key GET` has no option `GET`.
     pub(in crate::scenario::steps) fn has_option(&self, options: &str) -> bool {
         (3..self.0.len()).any(|index| is_among(options, &self.word(index)))
     }
@@ -219,8 +227,9 @@ impl StepCommand {
         self.look_up(SCOPES)
     }
 
-    /// Returns the error message for a command that changes only its own connection. The addressee
-    /// that it mentions is the part of a step that names the recipient, such as `the master`.
+    /// Returns the error message for a command that changes only its own connection, such as
+    /// `SELECT`. The addressee that the message mentions is the part of a step that names the
+    /// recipient, such as `the master`.
     pub(in crate::scenario::steps) fn connection_state_error(&self) -> String {
         format!(
             "{} would not last until the next step; write `in database 1` or `with the password \
@@ -245,8 +254,9 @@ impl StepCommand {
         self.name().contains('.')
     }
 
-    /// Whether to ask for the types of RESP 3. That is right if RESP 3 adds types to the reply and
-    /// changes nothing else.
+    /// Whether to send the command with RESP 3, which shows the types in the reply. Commands with a
+    /// [`ReplyLayout`] and those of modules use RESP 2, because RESP 3 may change more than the
+    /// types.
     pub(in crate::scenario::steps) fn wants_types(&self) -> bool {
         self.layout().is_none() && !self.is_module_command()
     }
@@ -272,7 +282,10 @@ impl StepCommand {
     }
 
     /// Returns the key that the command lists, provided that an empty reply proves that the key is
-    /// empty. That is not so if the command has a filter or skips the first items.
+    /// empty.
+    ///
+    /// `LRANGE jobs 0 -1` gives `jobs`. `LRANGE jobs 5 -1` gives `None`, because it skips the first
+    /// items, and so does a command with a filter.
     pub(in crate::scenario::steps) fn listed_key(&self) -> Option<String> {
         let is_listing = self
             .is_one_of("HSCAN LRANGE SMEMBERS SSCAN XRANGE XREVRANGE ZRANGE ZREVRANGE ZSCAN")
@@ -291,7 +304,7 @@ impl StepCommand {
     }
 
     /// Whether the reply wraps its entries in an outer list, whose length is the same for any
-    /// number of entries.
+    /// number of entries. For example, `XREAD` replies with one item per stream.
     pub(in crate::scenario::steps) fn has_envelope(&self) -> bool {
         // `XPENDING key group`, without further arguments, returns a summary.
         let is_pending_summary = self.is_one_of("XPENDING") && self.0.len() == 3;
@@ -299,11 +312,14 @@ impl StepCommand {
     }
 
     /// Whether this reply, although not an error, says that the command did not achieve its aim.
+    /// For example, `SETNX` replies 0 if the key exists.
     pub(in crate::scenario::steps) fn is_declined_by(&self, reply: &str) -> bool {
         if self.scope() == Some(CommandScope::LastWrite) {
             return self.has_too_few_acknowledgements(reply);
         }
         if self.is_one_of("SET ACL|DRYRUN") {
+            // These reply `OK` on success, except for `SET … GET`, which replies with the old
+            // value.
             let returns_old_value = self.is_one_of("SET") && self.has_option("GET");
             return reply != "OK" && !returns_old_value;
         }
@@ -311,10 +327,13 @@ impl StepCommand {
     }
 
     /// Whether a count in the reply to `WAIT` or `WAITAOF` is below the argument that asked for it.
+    /// The counts are in the order of the arguments: `WAIT 2 1000` asks for 2 replicas, so the
+    /// reply 1 is too few.
     fn has_too_few_acknowledgements(&self, reply: &str) -> bool {
         for (index, count) in reply.split_whitespace().enumerate() {
             let reached = count.parse::<u64>().ok();
             let requested = self.word(index + 1).parse::<u64>().ok();
+            // A count that is not a number is `None`, which is less than any requested number.
             if reached < requested {
                 return true;
             }

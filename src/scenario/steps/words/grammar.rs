@@ -36,6 +36,13 @@ const VERBS: [(&str, &str); 5] = [
     ("matches", "match(?:es)?"),
 ];
 
+/// Whether the group of a parameter in a regular expression captures the parameter's text.
+#[derive(Clone, Copy)]
+enum RegexGroups {
+    Capturing,
+    NonCapturing,
+}
+
 /// The parameter types that steps may use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grammar(pub(crate) &'static [ParameterType]);
@@ -53,14 +60,18 @@ impl Grammar {
         parameter_type
             .forms
             .iter()
-            .map(|form| self.translate(form, "?:"))
+            .map(|form| self.translate(form, RegexGroups::NonCapturing))
             .collect::<Vec<_>>()
             .join("|")
     }
 
-    /// Translates a Cucumber expression to a regular expression with one group per parameter. The
-    /// groups capture if `group_prefix` is empty, and do not if it is `?:`.
-    fn translate(self, expression: &str, group_prefix: &str) -> String {
+    /// Translates a Cucumber expression to a regular expression with one group per parameter.
+    fn translate(self, expression: &str, groups: RegexGroups) -> String {
+        let group_prefix = match groups {
+            RegexGroups::Capturing => "",
+            RegexGroups::NonCapturing => "?:",
+        };
+
         let mut regex = String::new();
         for piece in split_expression(expression) {
             let words: Vec<&str> = piece.text.split(' ').map(word_pattern).collect();
@@ -77,14 +88,16 @@ impl Grammar {
     fn arguments<'t>(self, expression: &str, text: &'t str) -> Option<Vec<&'t str>> {
         static COMPILED: Mutex<BTreeMap<String, Regex>> = Mutex::new(BTreeMap::new());
 
+        // A form such as `killed` has no parameters, and needs no regular expression.
         let is_single_word = !expression.contains('{') && !expression.contains(' ');
         if is_single_word {
-            return (expression == text).then(Vec::new);
+            return if expression == text { Some(Vec::new()) } else { None };
         }
 
         let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
         if !compiled.contains_key(expression) {
-            let regex = Regex::new(&format!("^{}$", self.translate(expression, ""))).ok()?;
+            let pattern = self.translate(expression, RegexGroups::Capturing);
+            let regex = Regex::new(&format!("^{pattern}$")).ok()?;
             compiled.insert(expression.to_owned(), regex);
         }
 
@@ -99,9 +112,11 @@ impl Grammar {
         self.arguments(form, text).map(|arguments| FormArguments(arguments.into_iter()))
     }
 
-    /// Returns each `{string}` that is nested in the form of a parameter. Each pair is the kind of
-    /// thing that the string names, if any, and the string itself. Fails if any parameter of the
-    /// text is not valid.
+    /// Returns each `{string}` that is nested in the form of a parameter, with the kind of thing
+    /// that it names, if any. Fails if any parameter of the text is not valid.
+    ///
+    /// For example, the text `the Service "redis"` for an `{addressee}` gives the kind `Service`
+    /// and the string `redis`.
     pub(crate) fn strings_in_forms(
         self,
         expression: &str,
@@ -123,6 +138,8 @@ impl Grammar {
                     strings.push((named_kind, unquoted(inner_argument)));
                 }
             }
+
+            // A form may have parameters with forms of their own, as `the log of {addressee}` does.
             strings.extend(self.strings_in_forms(form, argument)?);
         }
         Ok(strings)
@@ -138,8 +155,11 @@ impl Grammar {
         type_names.zip(self.arguments(expression, text).unwrap_or_default())
     }
 
-    /// Replaces each parameter that has forms with one of them. `choose` gets the parameter's index
-    /// among those with forms, and its forms.
+    /// Replaces each parameter that has forms with one of them, such as `{addressee}` with
+    /// `each Redis`. Other parameters, such as `{int}`, stay.
+    ///
+    /// `choose` picks the form. It gets the number of parameters that were replaced before this
+    /// one, and the forms of this one.
     pub(crate) fn expand_forms(
         self,
         expression: &str,

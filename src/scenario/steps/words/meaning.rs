@@ -7,20 +7,24 @@
 
 use super::amount::ImplicitUnit;
 
-/// The value that stands for "absent". Nil and an empty list always do.
+/// How a reply says that something is absent, for checks such as `the answer is absent`. Nil and an
+/// empty list usually say so, and some commands and settings have a further value for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum AbsenceMarker {
-    /// The value is not known: perhaps it is 0, perhaps a negative number.
+    /// It is not known whether another value stands for "absent". Perhaps 0 or a negative number
+    /// does.
     Unknown,
     /// Only nil and an empty list stand for "absent".
     Nil,
-    /// Nil means "not done", and is an answer like any other.
+    /// Nil means "not done", and is an answer like any other. `SET … NX` replies so if the key
+    /// exists.
     Declined,
-    /// The value counts things, and a count below this number means that some are absent.
+    /// The value counts things, and a count below this number means that some are absent. For
+    /// `EXISTS a b`, the number is 2.
     Below(usize),
-    /// This value says that there is no such key.
+    /// This value says that there is no such key, as -2 does for `TTL`.
     NoKey(&'static str),
-    /// This value says that a setting is not set.
+    /// This value says that a setting is not set, as 0 does for `maxmemory`.
     Unset(&'static str),
     /// There is always a value.
     Never,
@@ -49,13 +53,17 @@ const BYTES: ImplicitUnit = ImplicitUnit::Size(1.0);
 /// A value without a known unit, which is absent only if it is nil or an empty list.
 const VALUE: ValueMeaning =
     ValueMeaning { absence_marker: AbsenceMarker::Nil, ..ValueMeaning::UNKNOWN };
+/// A number of things, which are absent if it is 0.
 const COUNT: ValueMeaning =
     ValueMeaning { unit: ImplicitUnit::Plain, absence_marker: AbsenceMarker::Below(1), ..VALUE };
+/// The time to live of a key, or the time at which it expires.
 const EXPIRY: ValueMeaning = ValueMeaning {
     absence_marker: AbsenceMarker::NoKey("-2"),
     special_numbers: &[("-1", "the key never expires"), ("-2", NO_SUCH_KEY)],
     ..VALUE
 };
+/// A setting or field that always has a value. Unless a row says otherwise, its `choices` are `yes`
+/// and `no`, as for most settings whose value is a word.
 const SETTING: ValueMeaning =
     ValueMeaning { absence_marker: AbsenceMarker::Never, choices: "yes no", ..VALUE };
 /// A limit for which 0 means that there is none.
@@ -107,7 +115,8 @@ const COMMANDS: &[(&str, ValueMeaning)] = &[
     ),
 ];
 
-/// Settings, and the fields of `INFO`, `SENTINEL`, `XINFO` and `CLIENT`. A `-` also stands for `_`.
+/// Settings, and the fields of `INFO`, `SENTINEL`, `XINFO` and `CLIENT`. Names are looked up in
+/// kebab case, so `avg-ttl` also stands for `avg_ttl`.
 const SETTINGS_AND_FIELDS: &[(&str, ValueMeaning)] = &[
     (
         "aclfile bind cluster-announce-hostname cluster-announce-ip logfile masterauth masteruser \
@@ -257,14 +266,17 @@ impl ValueMeaning {
     pub(in crate::scenario::steps) fn for_report_field(command: &str, name: &str) -> Self {
         match (command, name) {
             ("CONFIG", _) => Self::for_setting(name),
+            // These two differ from the table, where `idle` and `lag` count seconds, as they do in
+            // `CLIENT LIST` and `INFO`.
             ("XINFO", "idle") => Self { unit: MILLISECONDS, ..VALUE },
             ("XINFO", "lag") => Self { unit: ImplicitUnit::Plain, ..VALUE },
+            // Unlike a setting, a field may be missing from the reply.
             _ => Self { absence_marker: AbsenceMarker::Nil, ..Self::for_setting(name) },
         }
     }
 
-    /// Derives the meaning from the name of a field of Redis, Kubernetes or Compose, which all
-    /// count memory in bytes.
+    /// Derives the meaning from the name of a field of Redis, Kubernetes or Compose. They all count
+    /// memory in bytes, so a name such as `used_memory` or `shm_size` needs no word for its unit.
     pub(in crate::scenario::steps) fn for_resource(name: &str) -> Self {
         let is_size =
             kebab_case(name).split('-').any(|word| is_among("mem memory storage shm", word));
@@ -310,10 +322,11 @@ impl ValueMeaning {
 /// Returns the unit that a name suggests, such as milliseconds for `TTL_MS`.
 fn unit_in(name: &str) -> Option<ImplicitUnit> {
     let name = kebab_case(name);
-    // `ops_per_sec` is not a time.
+    // The words from `per` on are ignored, or `ops_per_sec` would be a time.
     let words: Vec<&str> = name.split(['-', '.']).take_while(|word| *word != "per").collect();
 
-    // The first word of `US_SESSION_TTL` or `MS_GRAPH_TTL` is not a unit.
+    // A short first word is a prefix and not a unit. Otherwise `US_SESSION_TTL` would count
+    // microseconds, and `MS_GRAPH_TTL` milliseconds.
     let has_prefix = words.len() > 1 && words[0].len() <= 2;
     let candidate_words = if has_prefix { &words[1..] } else { &words[..] };
     for &(unit_words, unit) in UNIT_WORDS {
@@ -330,8 +343,8 @@ fn unit_in(name: &str) -> Option<ImplicitUnit> {
     is_time.then_some(ImplicitUnit::UnknownTime)
 }
 
-/// Converts a name to kebab case: `ttlMs` and `TTL_MS` become `ttl-ms`. The labels of a metric are
-/// left out.
+/// Converts a name to kebab case: `ttlMs` and `TTL_MS` become `ttl-ms`. The labels of a metric,
+/// such as `{db="0"}`, are left out.
 fn kebab_case(name: &str) -> String {
     let mut converted = String::new();
     let mut previous = '-';

@@ -85,10 +85,19 @@ const fn type_with_pattern<T: FromStr<Err: ToString>>(
 pub(super) const STREAMS: run::ClientData =
     run::ClientData { kind: WorkloadKind::Streams, keys: &[(0, "stream:")] };
 
-/// Makes a type a step parameter with these forms. `$next` reads the arguments within a form, one
-/// per call.
+/// Makes a type a step parameter, which is parsed from one of these forms.
 ///
-/// `names "file"` after a form says which kind of thing its string names. The dry run, the `gate`
+/// ```text
+/// forms!(Addressee = "addressee", next {
+///     "each replica" => Self::EachReplica,
+///     "the Service {string}" names "Service" => Self::Service(next.string()),
+/// });
+/// ```
+///
+/// Steps then write the parameter as `{addressee}`. `next` is a reader for the arguments within the
+/// form that has matched. Each call, such as `next.string()`, consumes one of them.
+///
+/// `names "Service"` says which kind of thing the string of a form names. The dry run, the `gate`
 /// subcommand and the start of applications use that to learn which objects a step needs.
 macro_rules! forms {
     ($name:ident = $id:literal, $next:ident {
@@ -106,7 +115,7 @@ macro_rules! forms {
 
         impl Parameter for $name {
             const NAME: &'static str = $id;
-            // `codegen` takes the pattern from the grammar.
+            // This stays empty, because the `codegen` module takes the pattern from `GRAMMAR`.
             const REGEX: &'static str = "";
         }
 
@@ -120,6 +129,7 @@ macro_rules! forms {
 
                 Ok(match *form {
                     $($form => $value,)*
+                    // This cannot happen, because the arms above list every form.
                     other => return Err(format!("{other} has no meaning: {:?}", $next)),
                 })
             }
@@ -283,7 +293,7 @@ pub(super) enum AnswerSelection {
     Each,
     First,
     Last,
-    /// The minimum and the maximum number of answers that may satisfy it.
+    /// The minimum and the maximum number of answers that may satisfy the comparison.
     Count(usize, usize),
     /// The check compares the number of answers, and not their content.
     Number,
@@ -334,14 +344,14 @@ pub(super) enum CheckComparison {
     Contains(String),
     Lacks(String),
     Matches(String),
-    /// An inclusive range: the lower end and the upper end.
+    /// An inclusive range: the lower end and the upper end. `None` leaves that end open.
     Range(Option<ExpectedValue>, Option<ExpectedValue>),
     Present,
     Absent,
     /// `has "x" at "/a"`: the expected value, and the JSON pointer to it.
     HasAt(ExpectedValue, String),
     Success,
-    /// An error that contains this text.
+    /// An error that contains this text. With an empty text, any error will do.
     Error(String),
     Status(usize),
     NoAnswer,
@@ -415,6 +425,7 @@ fn search_text(text: String) -> Result<String, String> {
     }
 }
 
+/// Accepts a text that is a JSON pointer. The empty one points to the whole value.
 fn json_pointer(text: String) -> Result<String, String> {
     if text.is_empty() || text.starts_with('/') {
         Ok(text)
@@ -524,6 +535,8 @@ impl StepCheck {
     /// Fails if the check names a part, but its comparison needs the whole answer.
     fn validate_part(&self) -> Result<(), String> {
         let is_has_at = matches!(self.comparison, CheckComparison::HasAt(..));
+        // `new` has already joined a field like `/items` with the pointer of `has … at`. A field
+        // that is left is a plain name, which no pointer can continue.
         if is_has_at && matches!(self.part, AnswerPart::Field(_)) {
             return Err("`has … at` continues a JSON pointer; write the field like /items/0".into());
         }
@@ -557,7 +570,7 @@ impl StepCheck {
     }
 
     /// Whether the check only sets an upper limit on the number of errors, or on the number of
-    /// answers with some HTTP status.
+    /// answers with some HTTP status. An example is `none of the answers has status 500`.
     pub(super) fn forbids_a_status(&self) -> bool {
         matches!(self.subject, CheckSubject::Answers(AnswerSelection::Count(0, _)))
             && matches!(self.comparison, CheckComparison::Error(_) | CheckComparison::Status(_))
@@ -572,7 +585,7 @@ impl StepCheck {
         }
     }
 
-    /// Returns the part that is compared, which `has … at` names by its pointer.
+    /// Returns the part that is compared. For `has "x" at "/a"`, that is the field `/a`.
     pub(super) fn compared_part(&self) -> AnswerPart {
         if let CheckComparison::HasAt(_, pointer) = &self.comparison {
             AnswerPart::Field(pointer.clone())

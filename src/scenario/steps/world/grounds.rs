@@ -32,7 +32,8 @@ pub(crate) enum Premise {
     ActionSucceeded,
     /// There was at least one of these to check, such as `acknowledged write`.
     AtLeastOne(&'static str),
-    /// The user's own code used the deployment, and not some other Redis.
+    /// The user's own code, a shell command or a step written in Rust, used the deployment and not
+    /// some other Redis.
     Reached,
 }
 
@@ -77,7 +78,7 @@ pub(crate) struct PremiseState {
     /// A step allows a loss of writes, or may have caused one on purpose.
     pub(in crate::scenario::steps) allows_loss: bool,
     /// Whether the user's own code has opened a connection or called `kubectl`; `None` if the
-    /// scenario has run no such code.
+    /// scenario has run no such code. The flag is shared with the tasks that serve that code.
     pub(in crate::scenario::steps) own_code_connected: Option<Arc<AtomicBool>>,
     /// A step written in Rust has run another step or read an answer.
     pub(in crate::scenario::steps) rust_step_used_scenario: bool,
@@ -89,18 +90,18 @@ impl World {
     /// States the premise that the user's own code has reached the deployment. Call it once all of
     /// that code has run.
     pub(crate) fn require_own_code_connected(&mut self) {
-        let PremiseState {
-            own_code_connected: reached,
-            rust_step_used_scenario: has_asked,
-            has_run_local_command: has_commands,
-            ..
-        } = &self.premises;
-        let has_connected = reached.as_ref().is_none_or(|reached| reached.load(Ordering::Relaxed));
+        let premises = &self.premises;
+        // A scenario without any code of the user's meets the premise.
+        let has_connected_if_any = premises
+            .own_code_connected
+            .as_ref()
+            .is_none_or(|has_connected| has_connected.load(Ordering::Relaxed));
 
         // Rust code that runs steps has used the deployment, even without a connection of its own.
         // That proves nothing if a shell command ran too, which may have connected elsewhere.
-        let has_used_only_steps = *has_asked && !has_commands;
-        self.require_premise(Premise::Reached, has_connected || has_used_only_steps);
+        let has_used_only_steps =
+            premises.rust_step_used_scenario && !premises.has_run_local_command;
+        self.require_premise(Premise::Reached, has_connected_if_any || has_used_only_steps);
     }
 
     /// States a premise of a check. If it is not met, the scenario goes on and may still fail, but
@@ -138,8 +139,8 @@ impl World {
         }
     }
 
-    /// Returns the other workloads of the deployment that run Redis. There are none if the scenario
-    /// has chosen one workload.
+    /// Returns the other workloads of the deployment that run Redis, such as a separate StatefulSet
+    /// of replicas. There are none if the scenario is about one chosen workload.
     pub(in crate::scenario::steps) fn other_redis(&self) -> StepResult<Vec<ObjectKey>> {
         if self.stage.case.redis.is_some() {
             return Ok(Vec::new());

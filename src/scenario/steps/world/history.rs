@@ -6,7 +6,8 @@
 //! (`_ms`). The history counts from the start of the whole test run, as a `Duration`.
 //!
 //! A [`Stood`] is a period in which one server stayed in one state, and a server's `stood` lists
-//! these periods. The `what` of an [`Event`] is its description.
+//! these periods. The `what` of an [`Event`] is its description. An *outage* is a period in which a
+//! fault kept the clients from writing.
 
 use crate::{
     report::evidence::Clock,
@@ -131,6 +132,7 @@ impl World {
         let clock = self.stage.evidence().clock();
         let lost_span = longest_loss(&outages, comparison, &clock).unwrap_or_default();
 
+        // An outage that has not ended gives only a lower bound, as in `RTO over 5000 ms`.
         let over_prefix = if outage.recovered { "" } else { "over " };
         let rpo = if is_total {
             String::new()
@@ -154,6 +156,8 @@ pub(in crate::scenario::steps) fn outages_of_run(world: &World, run: &SurvivalRu
     outages_since(world, run, &world.faults_unix_ns())
 }
 
+/// Returns the outage of each fault that began at one of these times, if it interrupted the
+/// clients. An outage belongs to the last fault before it.
 fn outages_since(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Vec<Outage> {
     let faults_ms: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).collect();
 
@@ -213,17 +217,22 @@ fn start_since_epoch(clock: &Clock) -> Duration {
 
 /// Returns the longest outage. One without an end is longer than any other.
 fn longest_of_outages(outages: &[Outage]) -> Option<&Outage> {
-    outages.iter().max_by_key(|outage| (!outage.recovered, outage.span.time()))
+    outages.iter().max_by_key(|outage| {
+        let is_ongoing = !outage.recovered;
+        (is_ongoing, outage.span.time())
+    })
 }
 
-/// Returns the longest span from a lost write to the next outage.
+/// Returns the longest span from a lost write to the next outage. That is how far back in time a
+/// fault has lost data.
 fn longest_loss(outages: &[Outage], comparison: &Comparison, clock: &Clock) -> Option<Span> {
     let lost_writes = comparison.missed_unix_ns.iter().map(|at| from_unix_ns(clock, *at));
     lost_writes.filter_map(|at| span_to_next_outage(outages, at)).max_by_key(Span::time)
 }
 
 fn span_to_next_outage(outages: &[Outage], from: Duration) -> Option<Span> {
-    // Outages are measured in whole milliseconds.
+    // Outages are measured in whole milliseconds, so a write just before an outage may seem to come
+    // up to a millisecond after its start.
     let precision = Duration::from_millis(1);
     let next = outages.iter().find(|outage| from < outage.span.from + precision)?;
     Some(Span { from, until: next.span.from.max(from) })
@@ -256,11 +265,11 @@ impl FaultRecords<'_> {
             });
 
         // Choose the time to show, and divide it into bins of whole milliseconds.
-        let starts = [
+        let effect_starts = [
             loss.as_ref().map(|loss| loss.span.from),
             outage.as_ref().map(|outage| outage.span.from),
         ];
-        let first_effect = starts.into_iter().flatten().min();
+        let first_effect = effect_starts.into_iter().flatten().min();
         let last_change = last_change(&servers, &events, outage.as_ref(), two_masters.as_ref());
         let eventful = Span {
             from: first_effect.unwrap_or(first_fault),
@@ -289,6 +298,7 @@ impl FaultRecords<'_> {
             loss,
             two_masters,
             limit: self.limit.cloned(),
+            // `World::history` fills these in.
             contents: Vec::new(),
         })
     }
@@ -309,12 +319,14 @@ impl FaultRecords<'_> {
     fn with_margins(&self, eventful: Span, first_fault: Duration) -> Span {
         let margin = (eventful.until.saturating_sub(first_fault) / 8).max(MIN_MARGIN);
 
-        // A lost write may be much older than the fault, but the picture is about the fault.
+        // The span may begin with a lost write that is minutes older than the fault. The chart is
+        // about the fault, so it follows that write back by at most four margins.
         let earliest = first_fault.saturating_sub(margin * 4);
         let from = eventful.from.clamp(earliest, first_fault).saturating_sub(margin);
         let until = eventful.until + margin;
 
-        // Time without records gets only a narrow margin.
+        // Before the first write or poll, and after the last one, there is nothing to draw. The
+        // margin is cut there, but keeps a quarter of its width.
         let narrow_margin = margin / 4;
         let recorded = self.recorded_span();
         let lower_limit = recorded.from.min(first_fault.saturating_sub(narrow_margin));
@@ -359,7 +371,7 @@ impl FaultRecords<'_> {
     }
 
     /// Counts the acknowledged, refused, unanswered and lost writes in each bin of the span.
-    fn writes(&self, span: Span, bin: Duration) -> Writes {
+    fn writes(&self, span: Span, bin_width: Duration) -> Writes {
         let mut acknowledged = Vec::new();
         let mut unknown = Vec::new();
         let mut refused = Vec::new();
@@ -375,13 +387,13 @@ impl FaultRecords<'_> {
         let lost =
             self.comparison.map(|compared| compared.missed_unix_ns.as_slice()).unwrap_or_default();
 
-        let acknowledged = self.count_by_bin(&acknowledged, span, bin);
-        let lost = self.count_by_bin(lost, span, bin);
+        let acknowledged = self.count_by_bin(&acknowledged, span, bin_width);
+        let lost = self.count_by_bin(lost, span, bin_width);
         Writes {
-            bin,
+            bin: bin_width,
             acknowledged: acknowledged.bins,
-            refused: self.count_by_bin(&refused, span, bin).bins,
-            unknown: self.count_by_bin(&unknown, span, bin).bins,
+            refused: self.count_by_bin(&refused, span, bin_width).bins,
+            unknown: self.count_by_bin(&unknown, span, bin_width).bins,
             lost: lost.bins,
             acknowledged_before: acknowledged.before,
             lost_before: lost.before,
@@ -410,14 +422,15 @@ impl FaultRecords<'_> {
     }
 
     /// Counts the times before the span, and those in each of its bins.
-    fn count_by_bin(&self, times_unix_ns: &[u64], span: Span, bin: Duration) -> BinnedCounts {
+    fn count_by_bin(&self, times_unix_ns: &[u64], span: Span, bin_width: Duration) -> BinnedCounts {
         let mut counts = BinnedCounts { before: 0, bins: vec![0; BIN_COUNT as usize] };
         for &unix_ns in times_unix_ns {
             let Some(offset) = from_unix_ns(&self.clock, unix_ns).checked_sub(span.from) else {
                 counts.before += 1;
                 continue;
             };
-            let index = usize::try_from(offset.as_nanos() / bin.as_nanos()).unwrap_or(usize::MAX);
+            let index =
+                usize::try_from(offset.as_nanos() / bin_width.as_nanos()).unwrap_or(usize::MAX);
             if let Some(count) = counts.bins.get_mut(index) {
                 *count += 1;
             }
@@ -439,7 +452,8 @@ impl FaultRecords<'_> {
 
     fn servers_from_polls(&self, observed: &Observation) -> Vec<Server> {
         let mut states_by_server: BTreeMap<&str, Vec<Stood>> = BTreeMap::new();
-        // The state alone does not identify a Sentinel: a silent one looks like a silent Redis.
+        // Sentinels are left out by their flag. Their state would not be enough, because one that
+        // does not answer is `Silent`, just like such a Redis.
         for polled in observed.spans.iter().filter(|polled| !polled.sentinel) {
             let state = match &polled.standing {
                 ServerState::Writable => State::Writable,
@@ -510,9 +524,10 @@ impl FaultRecords<'_> {
 
     /// Returns the event at which the server began to accept writes after the fault, if it did.
     fn became_writable(&self, server: &Server, first_fault: Duration) -> Option<Event> {
-        // The state at the first poll is not a change.
-        let initial_states = usize::from(self.observed.is_some());
-        let mut changes = server.stood.iter().skip(initial_states);
+        // With polls, a server's first state is how the first poll found it, and not a change.
+        // Without polls, each server is a process, and its only state begins with its first write.
+        let initial_state_count = usize::from(self.observed.is_some());
+        let mut changes = server.stood.iter().skip(initial_state_count);
         let writable = changes
             .find(|period| period.state == State::Writable && period.span.from > first_fault)?;
 
@@ -587,6 +602,8 @@ fn merge_states(mut states: Vec<Stood>) -> Vec<Stood> {
         }
     }
 
+    // Only the `MAX_STATES` longest periods may stay. The cutoff is the length of the next one, and
+    // there is none if all fit.
     let mut longest_first: Vec<Duration> = states.iter().map(|period| period.span.time()).collect();
     longest_first.sort_unstable_by(|left, right| right.cmp(left));
     let cutoff = longest_first.get(MAX_STATES).copied();

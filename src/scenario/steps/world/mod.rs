@@ -47,9 +47,11 @@ pub struct World {
     pub(super) applications: ApplicationState,
     /// Whether the remaining steps are only recommended, and the warnings so far.
     pub(super) recommendations: Recommendations,
-    /// The index of the current step.
+    /// The index of the current step among all steps that run, including those that the user's own
+    /// code has inserted.
     pub(crate) step_index: usize,
-    /// The number of steps that the user's own code has inserted up to the current step.
+    /// The number of steps that the user's own code has inserted up to the current step. A step
+    /// written in Rust may run built-in steps, which the feature file does not list.
     pub(super) inserted_step_count: usize,
     /// The conditions without which a passed check would prove nothing.
     pub(crate) premises: grounds::PremiseState,
@@ -119,8 +121,10 @@ impl World {
         self.stage.blame_exporter(failure)
     }
 
-    /// Whether a metrics exporter crashes here, which another attempt of the scenario would leave
-    /// out.
+    /// Looks for metrics exporters that crash, and records them. Returns whether another attempt of
+    /// the scenario would leave out an exporter that ran in this one.
+    ///
+    /// An error of that search only goes to the timeline, and counts as no crash.
     pub(crate) async fn has_crashing_exporter(&mut self) -> bool {
         match self.stage.find_crashing_exporters().await {
             Ok(is_crashing) => is_crashing,

@@ -82,6 +82,7 @@ impl World {
     /// accepts writes in time. Later calls reload it if the manifests or the client have changed.
     pub(in crate::scenario::steps) async fn run(&mut self) -> StepResult<Rc<SurvivalRun>> {
         let Some(mut run) = self.engine.run.clone() else {
+            // A scenario that deploys only one Redis sets no timeout of its own; see `start_run`.
             let timeout = if self.stage.case.tests_one_redis() {
                 None
             } else {
@@ -90,12 +91,15 @@ impl World {
             return Box::pin(start_run(self, timeout)).await;
         };
 
-        // An event such as an upgrade gives the run its new manifests itself, so it needs no
-        // reload.
-        let is_plan_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?)
-            || self.stage.case.injected_events().any(Event::changes_manifests);
-        let keeps_client = is_plan_current && self.data.has_client(&run.deployment.client);
+        // The run's plan is out of date if a step has applied other manifests. The exception is an
+        // event such as an upgrade, which gives the run its new manifests itself.
+        let has_same_manifests = Arc::ptr_eq(&run.plan.set, &self.stage.set()?);
+        let is_plan_current =
+            has_same_manifests || self.stage.case.injected_events().any(Event::changes_manifests);
         let new_plan = if is_plan_current { None } else { Some(deploy::plan(self)?) };
+
+        // The client pod may have ended, for example when the whole cluster was restarted.
+        let keeps_client = is_plan_current && self.data.has_client(&run.deployment.client);
         let new_client = if keeps_client { None } else { Some(self.client().await?) };
 
         // Reloading needs the only reference to the run, so the world's own is taken out. While a
@@ -117,6 +121,9 @@ impl World {
         if self.engine.run.is_some() {
             return await_ready(self, timeout).await;
         }
+
+        // This is the scenario's first start of Redis. It ends early if another scenario has shown
+        // that the same start must fail.
         Box::pin(
             self.run_first_start(async move |world: &mut Self| await_ready(world, timeout).await),
         )
@@ -183,6 +190,7 @@ impl World {
         let database = u32::try_from(database)
             .map_err(|_| Failure::broken(format!("{database} is no database number")))?;
         let run = self.run().await?;
+        // The master may have changed since the last poll.
         if run.has_faults() {
             run.poll().await?;
         }
@@ -194,6 +202,7 @@ impl World {
         &mut self,
     ) -> StepResult<Vec<ServerInstance>> {
         let run = self.run().await?;
+        // The masters may have changed since the last poll.
         if run.has_faults() {
             run.poll().await?;
         }
@@ -244,6 +253,9 @@ async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<R
         .iter()
         .map(|(server, _is_sentinel)| server.id.workload.clone())
         .collect();
+    // A stand-in is a program of this machine that runs in place of an image. This future ends if a
+    // start script keeps calling a tool that the stand-in lacks, as in
+    // `until nslookup redis; do sleep 1; done`.
     let missing_tool = world.stage.watch_for_missing_tool(workloads).await?;
     let target = world.stage.target().await?;
     let client = world.client().await?;
@@ -255,16 +267,19 @@ async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<R
         let run = SurvivalRun::start(plan, target, client, timeout).await?;
         if may_correct_order { run.start_in_order(timeout).await } else { Ok(run) }
     };
-    // A stand-in is a program of this machine that runs in place of an image. Stop waiting if a
-    // start script keeps calling a tool that the stand-in lacks.
+
     let run = tokio::select! {
         run = Box::pin(starting) => Rc::new(run?),
         failure = missing_tool => return Err(failure?),
     };
+
     // The report must say how the run helped the deployment to start.
     Box::pin(interventions::record(world, &run)).await;
 
-    if timeout.is_none() {
+    let tests_one_redis = timeout.is_none();
+    if tests_one_redis {
+        // This records why containers do not start, for the findings. It fails only if a stand-in
+        // is to blame, and not the manifests.
         judge::explain_crashes(world, &run).await?;
         if !run.is_writable() {
             // This fails with the findings that explain the failed start, if there are any.
@@ -276,7 +291,8 @@ async fn start_run(world: &mut World, timeout: Option<Duration>) -> StepResult<R
         return Err(diagnose::unhealthy_failure(world, &run, &run.readiness(), start_state).await);
     }
 
-    Ok(Rc::clone(world.engine.run.insert(run)))
+    world.engine.run = Some(Rc::clone(&run));
+    Ok(run)
 }
 
 /// Skips the scenario if a server would not behave here as it does when it is deployed.
@@ -325,13 +341,17 @@ async fn ping_service(run: &SurvivalRun, service: &Endpoint) -> StepResult<Look<
 
 /// Waits for the sidecars. Fails if one of them keeps a pod out of its Services.
 async fn await_sidecars(world: &mut World, run: &SurvivalRun) -> StepResult {
-    let is_blocked =
+    // A crash-looping sidecar runs for a moment after each restart. A poll then shows no blocked
+    // sidecar, but a pod that has restarted and is not ready.
+    let may_have_blocked_sidecar =
         |member: &Member| member.blocked_sidecar.is_some() || member.is_unready_after_restart();
-    if !run.view().members.iter().any(is_blocked) {
+    if !run.view().members.iter().any(may_have_blocked_sidecar) {
         return Ok(());
     }
     run.await_sidecars().await?;
 
+    // A sidecar may be blocked only because its image is not available here. Report that before
+    // looking for a crash.
     for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
         let workload = &run.deployment.server(member)?.role.id.workload;
         if let Some(sidecar) = &member.blocked_sidecar

@@ -53,7 +53,9 @@ impl World {
         name: &str,
     ) -> StepResult<Option<String>> {
         let unknown_message = format!("the value of {name} is unknown");
-        // `undecided_if` turns a violation into an inconclusive result.
+
+        // A failure to ask the server says nothing about the value of the setting. So
+        // `undecided_if` turns such a violation into an inconclusive result.
         if instance.is_sentinel {
             let value = setting_of_sentinel(self, instance, name).await;
             return value.map_err(|failure| failure.undecided_if(Some(unknown_message)));
@@ -70,6 +72,7 @@ impl World {
             }
         };
 
+        // Redis has refused `CONFIG GET`, for example because the command is renamed or forbidden.
         if let Some(value) = setting_from_info(self, instance, name).await? {
             return Ok(Some(value));
         }
@@ -110,6 +113,7 @@ fn setting_from_manifests(
     name: &str,
 ) -> Result<String, String> {
     let config = &server.config;
+    // The manifests may set the value in a way that cannot be read from them.
     if let Some(unknown) = config.unknown(name) {
         return Err(unknown.why);
     }
@@ -155,6 +159,7 @@ async fn setting_of_sentinel(
     values.dedup();
 
     match values.len() {
+        // No master has such a field, so it is a setting of the Sentinel itself.
         0 => {
             let reply =
                 world.command(&instance.endpoint, &["SENTINEL", "CONFIG", "GET", name]).await?;

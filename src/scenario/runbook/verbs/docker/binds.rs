@@ -7,7 +7,7 @@
 use super::{
     super::{
         CallError, ToolCall,
-        cp::{copy_from_container, copy_to_container, exec_shell_script},
+        cp::{copy_from_container, copy_to_container, exec_script_on_path},
     },
     copy::{is_users_redis_data, resolve_links},
 };
@@ -29,7 +29,8 @@ pub(super) struct BoundFolder {
     /// The mount path in the container.
     target: String,
     is_read_only: bool,
-    /// The checksums of the files when they were copied in, by relative path.
+    /// The checksums of the files when they were copied in, by relative path. It is empty until
+    /// `copy_in` has run.
     initial_checksums: BTreeMap<String, String>,
 }
 
@@ -38,12 +39,14 @@ impl BoundFolder {
     pub(super) fn new(
         call: &ToolCall,
         source: &str,
-        target: &str,
+        mount_path: &str,
         is_read_only: bool,
     ) -> Result<Self, CallError> {
-        let refused = |why: &str| CallError::refused(format!("run -v {source}:{target}"), why);
+        let refused = |why: &str| CallError::refused(format!("run -v {source}:{mount_path}"), why);
         let local = resolve_links(&call.cwd.join(source));
 
+        // If the user's Redis keeps its data in `./data`, neither `.` nor `./data/old` may be
+        // bound.
         if contains_users_redis_data(call, &local) || is_users_redis_data(call, &local) {
             return Err(refused(
                 "it holds the data of your own Redis; use `--volumes-from`, or `docker compose \
@@ -63,8 +66,12 @@ impl BoundFolder {
             ));
         }
 
-        let target = target.to_owned();
-        Ok(Self { local, target, is_read_only, initial_checksums: BTreeMap::new() })
+        Ok(Self {
+            local,
+            target: mount_path.to_owned(),
+            is_read_only,
+            initial_checksums: BTreeMap::new(),
+        })
     }
 
     /// Copies the folder's content into the container, and remembers its checksums.
@@ -75,12 +82,15 @@ impl BoundFolder {
     ) -> Result<(), CallError> {
         let metadata = fs::metadata(&self.local)
             .map_err(|error| CallError::error(format!("{}: {error}", self.local.display())))?;
-        copy_to_container(call, container, &self.local.join("."), &metadata, &self.target).await?;
+        // With the trailing `.`, the content is copied, and not the folder itself.
+        let content = self.local.join(".");
+        copy_to_container(call, container, &content, &metadata, &self.target).await?;
         self.initial_checksums = self.checksums(call, container).await?;
         Ok(())
     }
 
-    /// Copies new and changed files back to this machine. Fails if a file was deleted.
+    /// Copies new and changed files back to this machine. Fails if a file was deleted, or if
+    /// anything has changed in a read-only folder.
     pub(super) async fn copy_out(
         &self,
         call: &ToolCall,
@@ -127,10 +137,13 @@ impl BoundFolder {
             return Err(CallError::refused("run", why));
         }
 
+        // The name comes from the container, so it is not trusted. It could leave the folder
+        // through `..`, or through a symbolic link on this machine.
         let only_descends = Path::new(file)
             .components()
             .all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
-        if !only_descends || !resolve_links(&destination).starts_with(&self.local) {
+        let stays_inside = only_descends && resolve_links(&destination).starts_with(&self.local);
+        if !stays_inside {
             let why = format!(
                 "it would write {}, which a link leads out of the bound folder",
                 destination.display()
@@ -147,7 +160,7 @@ impl BoundFolder {
         container: &ContainerRef,
     ) -> Result<BTreeMap<String, String>, CallError> {
         let script = r#"cd "$1" && find . -type f -exec md5sum {} +"#;
-        let output = exec_shell_script(call, container, script, [&self.target, ""], b"").await?;
+        let output = exec_script_on_path(call, container, script, &self.target).await?;
         if output.code != 0 {
             return Err(CallError::HostProblem(format!(
                 "the files of {} cannot be listed: {}",
@@ -156,6 +169,7 @@ impl BoundFolder {
             )));
         }
 
+        // Each line of `md5sum` has a checksum, two spaces and a path.
         let listing = String::from_utf8_lossy(&output.stdout);
         Ok(listing
             .lines()

@@ -1,7 +1,12 @@
 //! Resolves the service and container names in a Docker command to the pods that stand for them.
 //!
 //! A scenario runs each Compose service as a Deployment, and each of its containers as a pod. The
-//! `written_name` of a service is its name in the Compose file, which Kubernetes may not allow.
+//! `written_name` of a service is its name in the Compose file, such as `redis_cache`. The
+//! Deployment may have another name, because Kubernetes does not allow all such names.
+//!
+//! A command can end in two ways besides success. It *fails* (`CallError::error`) where the real
+//! Docker would fail too. It is *refused* where the scenario cannot do what Docker would, and that
+//! does not count against the script.
 
 use super::super::{CallError, ToolCall, fields, flags::Args};
 use crate::{
@@ -11,7 +16,8 @@ use crate::{
 };
 use serde_json::Value;
 
-/// Whether the names in a command refer to containers or to services.
+/// Whether the names in a command refer to containers or to services. That also says which program
+/// was called: plain `docker` or `docker compose`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DockerNameKind {
     /// Plain `docker` takes container names, such as `shop-redis-1`.
@@ -44,7 +50,7 @@ impl ComposeContainer {
         Ok(call.target.get(&key_of(&self.pod)).await?.unwrap_or_default())
     }
 
-    /// Returns the `user` of the service, or 0 if it has none.
+    /// Returns the numeric `user` of the service, or 0 (root) if it has none.
     pub(super) fn user(&self) -> i64 {
         fields::number(&self.pod, "/spec/securityContext/runAsUser")
     }
@@ -101,21 +107,30 @@ pub(super) async fn named(
         return Ok(containers);
     }
 
-    // For a container that was removed, fail as Docker would. Any other unknown name is refused,
-    // because it shows a limit of the scenario and no error of the script.
+    // No container has this name. If a command such as `docker compose down` has removed it, fail
+    // as Docker would. Any other name is refused: in production it may exist, for example in
+    // another project, so the script need not be wrong.
     for service in services(call).await? {
         let has_name = match name_kind {
             DockerNameKind::Services => service.written_name() == name,
             DockerNameKind::Containers => service.container_name(1) == name,
         };
-        if has_name && wants_containers(&service) && pods_of(call, &service).await?.is_empty() {
+        if has_name && has_lost_its_containers(call, &service).await? {
             return Err(CallError::error(format!("no such container: {name}")));
         }
     }
     Err(unknown_container(name, &known_names))
 }
 
-/// Refuses the name of a service that the config file does not let start.
+/// Whether the service is declared with containers but has no pods, as after `docker compose down`.
+pub(super) async fn has_lost_its_containers(
+    call: &ToolCall,
+    service: &Object,
+) -> Result<bool, TargetError> {
+    Ok(wants_containers(service) && pods_of(call, service).await?.is_empty())
+}
+
+/// Refuses the name of a service that the key `start` of the config file leaves out.
 fn require_startable(call: &ToolCall, name: &str) -> Result<(), CallError> {
     let objects = &call.scope.manifests.objects;
     match objects.iter().find(|object| object.is_of_compose() && object.written_name() == name) {
@@ -125,7 +140,7 @@ fn require_startable(call: &ToolCall, name: &str) -> Result<(), CallError> {
 }
 
 /// Whether the service is declared with more than zero replicas.
-pub(super) fn wants_containers(service: &Object) -> bool {
+fn wants_containers(service: &Object) -> bool {
     service.json["spec"]["replicas"] != 0
 }
 
@@ -140,8 +155,9 @@ fn unknown_container(name: &str, known_names: &str) -> CallError {
 pub(super) async fn services(call: &ToolCall) -> Result<Vec<Object>, CallError> {
     let mut deployed = Vec::new();
     for service in call.scope.manifests.objects.iter().filter(|object| object.is_of_compose()) {
-        let may_start = !call.scope.not_started.contains(&service.key());
-        if may_start && call.target.get(&service.key()).await?.is_some() {
+        // The key `start` of the config file may exclude a service from the scenario.
+        let is_excluded = call.scope.not_started.contains(&service.key());
+        if !is_excluded && call.target.get(&service.key()).await?.is_some() {
             deployed.push(service.clone());
         }
     }
@@ -155,6 +171,8 @@ pub(super) async fn services(call: &ToolCall) -> Result<Vec<Object>, CallError> 
 }
 
 /// Returns the services with these names. Without a name, Compose acts on all services.
+///
+/// Refuses a named service that has no replicas, or whose image is not available.
 pub(super) async fn services_named(
     call: &ToolCall,
     names: &[String],

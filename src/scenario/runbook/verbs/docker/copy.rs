@@ -1,11 +1,16 @@
 //! Implements `docker cp`. Docker copies as root, even if the container is stopped. Where the
 //! service's own container cannot do that, a helper pod with the same volume does the copying.
+//!
+//! A scenario runs each container of a Compose service as a pod, and each named volume as a
+//! PersistentVolumeClaim, a "claim" for short.
 
 use super::{
     super::{
         CallError, ToolCall,
-        cp::{copy_from_container, copy_to_container, exec_shell_script, name_at_destination},
-        exec::exit_code_to_result,
+        cp::{
+            copy_from_container, copy_to_container, exec_script_on_path, exec_shell_script,
+            name_at_destination,
+        },
         fields::{list, text},
         flags::Args,
     },
@@ -92,7 +97,10 @@ impl FileTransfer {
 
     /// Copies in the container itself if that is possible, and otherwise in a helper pod.
     async fn run(&self, call: &ToolCall, container: &ComposeContainer) -> Result<(), CallError> {
-        let has_permission = container.user() == 0 || self.direction == CopyDirection::Download;
+        // A command in the container runs as the service's `user`. That will do for a download, but
+        // an uploaded file must be written by root.
+        let runs_as_root = container.user() == 0;
+        let has_permission = runs_as_root || self.direction == CopyDirection::Download;
         if has_permission && container.status().is_running() {
             return self.run_in(call, &container.reference).await;
         }
@@ -106,6 +114,7 @@ impl FileTransfer {
             return Err(CallError::refused(format!("cp {}", self.remote), why));
         };
 
+        // The helper is removed even if the copy fails.
         let helper = IdlePod::start(call, &container.reference.namespace, pod_spec).await?;
         let result = self.run_in(call, &helper.container).await;
         helper.remove(call).await?;
@@ -126,7 +135,9 @@ impl FileTransfer {
             .map_err(|error| CallError::error(format!("{source}: {error}")))?;
 
         if metadata.is_file() {
-            // Docker replaces an existing file, so that it belongs to root afterwards.
+            // Docker replaces an existing file, so that it belongs to root afterwards. Writing into
+            // the file would keep its owner, so it is removed first. `$1` is the destination, which
+            // may be a folder, and `$2` is the name of the source.
             let script = r#"if [ -d "$1" ]; then rm -f "$1/$2"; else rm -f "$1"; fi"#;
             let removal = exec_shell_script(
                 call,
@@ -136,7 +147,7 @@ impl FileTransfer {
                 b"",
             )
             .await?;
-            if exit_code_to_result(removal.code).is_err() {
+            if removal.code != 0 {
                 return Err(CallError::error(String::from_utf8_lossy(&removal.stderr).trim()));
             }
         }
@@ -179,7 +190,8 @@ impl FileTransfer {
         destination: &Path,
     ) -> Result<(), CallError> {
         let script = r#"[ -f "$1" ] && stat -c %Y "$1""#;
-        let stat = exec_shell_script(call, container, script, [&self.remote, ""], b"").await?;
+        let stat = exec_script_on_path(call, container, script, &self.remote).await?;
+        // For a folder, the script prints nothing.
         let Ok(seconds) = String::from_utf8_lossy(&stat.stdout).trim().parse() else {
             return Ok(());
         };
@@ -191,7 +203,8 @@ impl FileTransfer {
     }
 }
 
-/// Whether a path on this machine is in a folder that holds the data of the user's own Redis.
+/// Whether a path on this machine is in a folder that the user's Compose file binds as the data
+/// folder of Redis. That folder may hold real data, so a scenario must not write to it.
 pub(super) fn is_users_redis_data(call: &ToolCall, path: &Path) -> bool {
     let path = resolve_links(path);
     call.scope

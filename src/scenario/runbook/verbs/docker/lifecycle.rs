@@ -2,8 +2,11 @@
 //! commands of a scenario (a runbook). A stopped container keeps its files and its volumes.
 //!
 //! The scenario runs each Compose service as a Deployment, and each container as a pod. Where that
-//! behaves differently from Docker, the call records an [`Assumption`] in `applied.assumed`, so
-//! that the verdict can allow for the difference.
+//! behaves differently from Docker, the call records the difference as an [`Assumption`] in
+//! `applied.assumed`, so that the verdict can allow for it.
+//!
+//! Most commands have two forms, which `name_kind` distinguishes. Plain `docker` acts on the
+//! containers that it names. `docker compose` acts on services, in the order of their `depends_on`.
 
 use super::{
     super::{CallError, ToolCall, flags::Args},
@@ -50,7 +53,8 @@ impl StopMethod {
             return Ok(Self::Stop(None));
         };
 
-        // With a negative timeout, Docker waits without a limit.
+        // With a negative timeout, Docker waits without a limit. The conversion then fails, and the
+        // timeout becomes the longest possible one.
         let seconds = u32::try_from(seconds).unwrap_or(u32::MAX);
         Ok(Self::Stop(Some(Duration::from_secs(seconds.into()))))
     }
@@ -171,16 +175,20 @@ pub(super) async fn restart(
 
 /// Runs `docker compose up`.
 pub(super) async fn up(call: &mut ToolCall, args: &Args) -> Result<(), CallError> {
-    let mut services = select_services(call, args).await?;
+    let requested = select_services(call, args).await?;
 
-    let mut recreated = Vec::new();
-    if args.switch_or("force-recreate", false)? {
-        stop_services(call, services.clone(), StopMethod::from_args(args)?).await?;
-        recreated.clone_from(&services);
-    }
+    let recreated = if args.switch_or("force-recreate", false)? {
+        stop_services(call, requested.clone(), StopMethod::from_args(args)?).await?;
+        requested.clone()
+    } else {
+        Vec::new()
+    };
 
-    if are_already_up(call, &services).await?
-        && let Some(service) = services.first()
+    // A script that runs `up` on running services probably expects it to apply a change, as in
+    // `TAG=8 docker compose up -d`. Here that does nothing, so record the difference once, for the
+    // first service.
+    if are_already_up(call, &requested).await?
+        && let Some(service) = requested.first()
     {
         let why = "was not recreated: `up` does not read changes of variables here; for a new \
                    container, add `--force-recreate`";
@@ -188,11 +196,14 @@ pub(super) async fn up(call: &mut ToolCall, args: &Args) -> Result<(), CallError
     }
 
     let follows_dependencies = !args.switch_or("no-deps", false)?;
-    if follows_dependencies {
+    let services = if follows_dependencies {
         let deployed = containers::services(call).await?;
-        services = with_related_services(services, &deployed, depends_on);
-    }
+        with_related_services(requested, &deployed, depends_on)
+    } else {
+        requested
+    };
 
+    // The Compose files are not read again, so variables that the script has set have no effect.
     let ignored_variables = variables::assumptions_for_ignored(call, &services);
     call.applied.assumed.extend(ignored_variables);
     bring_up(call, services.clone(), &recreated, follows_dependencies).await?;
@@ -215,9 +226,7 @@ async fn are_already_up(call: &ToolCall, services: &[Object]) -> Result<bool, Ca
     }
 
     for service in services {
-        if containers::wants_containers(service)
-            && containers::pods_of(call, service).await?.is_empty()
-        {
+        if containers::has_lost_its_containers(call, service).await? {
             return Ok(false);
         }
     }
@@ -226,6 +235,9 @@ async fn are_already_up(call: &ToolCall, services: &[Object]) -> Result<bool, Ca
 
 /// Starts the services in dependency order, and creates the containers that they lack. The services
 /// in `recreated` get new containers.
+///
+/// With `awaits_conditions`, a service first waits for the conditions in its `depends_on`, such as
+/// `service_healthy`.
 pub(super) async fn bring_up(
     call: &mut ToolCall,
     services: Vec<Object>,
@@ -251,8 +263,10 @@ pub(super) async fn bring_up(
     Ok(())
 }
 
-/// Returns the services that the arguments name, or all services if they name none. In that case,
-/// records an assumption for each service that the config file does not let start.
+/// Returns the services that the arguments name, or all services if they name none.
+///
+/// In the second case, Docker would also act on the services that the key `start` of the config
+/// file leaves out of the scenario. So this function records an assumption for each of them.
 pub(super) async fn select_services(
     call: &mut ToolCall,
     args: &Args,
@@ -309,6 +323,7 @@ async fn start_all(
         .started
         .extend(containers.iter().map(|container| container.reference.clone()));
 
+    // The concurrent starts share the call, so it is borrowed immutably from here on.
     let call = &*call;
     let starts = containers
         .iter()
@@ -326,7 +341,8 @@ async fn restart_all(
 ) -> Result<(), CallError> {
     match stop_all(call, containers, method).await {
         Ok(()) => {}
-        // A cluster cannot keep a container stopped.
+        // A real Kubernetes cluster cannot keep a container stopped, because its kubelet starts the
+        // container again. There, a restart only terminates the container.
         Err(CallError::Target(TargetError::Unsupported(_))) => {
             for container in containers {
                 // The restart loses the container's files, which Docker would keep. `Helps` makes
@@ -351,10 +367,12 @@ async fn restart_on_cluster(
     let target = call.target.as_ref();
     let grace = method.grace(container).unwrap_or_default();
     match terminate_container(target, &container.reference, grace).await {
+        // A container that has already gone needs no termination.
         Ok(_) | Err(FaultError::Target(TargetError::Missing(_))) => {}
         Err(error) => return Err(error.into()),
     }
 
+    // `container` still has the status from before the termination. Each start gets a new id.
     let old_id = container.status().id;
     await_container(target, &container.reference, "start", TIMEOUT, |status| status.id != old_id)
         .await?;
@@ -392,6 +410,8 @@ async fn poll_created(call: &ToolCall, service: &Object) -> Result<Look<()>, Fau
     }
 }
 
+/// Whether the container exists, or has an obstacle such as a missing image. In both cases, there
+/// is nothing more to wait for.
 fn is_created_or_blocked(status: &ContainerStatus<'_>) -> bool {
     let needs_image = true;
     let tolerated_restarts = 0;
@@ -414,8 +434,11 @@ pub(super) async fn await_conditions(
             if container.service.written_name() != name {
                 continue;
             }
-            let has_exited = await_condition(call, container, dependency.condition).await?;
-            if has_exited && dependency.condition == DependencyCondition::Healthy {
+            // Exiting with 0 meets `service_completed_successfully`, but such a container can never
+            // become healthy.
+            let has_exited_with_zero =
+                await_condition(call, container, dependency.condition).await?;
+            if has_exited_with_zero && dependency.condition == DependencyCondition::Healthy {
                 return Err(CallError::error(format!("container {} exited (0)", container.name)));
             }
         }
@@ -447,6 +470,7 @@ async fn await_condition(
         Err(error) => return Err(error.into()),
     }
 
+    // The wait also ends if the container has stopped. Find out whether it has, and how.
     let pod = container.current_pod(call).await?;
     let status = ContainerStatus::for_container(&pod, &container.reference.container);
     if condition == DependencyCondition::Started || status.is_running() {
@@ -471,8 +495,10 @@ fn is_decided(condition: DependencyCondition, status: &ContainerStatus<'_>) -> b
     }
 }
 
-/// If the container runs Redis, waits briefly until it listens. The real Docker is slow enough for
-/// Redis to listen before the runbook's next command.
+/// If the container runs Redis, waits briefly until it listens.
+///
+/// A runbook often calls `redis-cli` right after `docker start`. That works with the real Docker,
+/// which is slow enough for Redis to listen by then, and so it must work here too.
 async fn await_port(call: &ToolCall, container: &ComposeContainer) -> Result<(), CallError> {
     let roles = Roles::of(&call.scope.manifests);
     let port = roles
@@ -499,7 +525,8 @@ async fn poll_port(
     let command = ["cat", "/proc/net/tcp", "/proc/net/tcp6"];
     let sockets = call.target.exec(&container.reference, &command, b"").await?.stdout;
 
-    // `0A` is the state of a listening socket.
+    // Each line describes a socket in hexadecimal: port 6379 is `:18EB`, and the state `0A` means
+    // that it listens.
     let listens = String::from_utf8_lossy(&sockets)
         .lines()
         .any(|line| line.contains(&format!(":{port:04X} ")) && line.contains(" 0A "));

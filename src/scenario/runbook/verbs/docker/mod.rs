@@ -3,6 +3,9 @@
 //! The scenario runs each Compose service as a Deployment, and each of its containers as a pod.
 //! This module parses a command of a runbook (the shell commands of a scenario) and dispatches it
 //! to the code that acts on those pods.
+//!
+//! A command that cannot be emulated is *refused*. Unlike a failure, that does not count against
+//! the runbook.
 
 mod binds;
 mod containers;
@@ -18,7 +21,7 @@ mod variables;
 
 use super::{CallError, ToolCall, flags::Args};
 use crate::{manifest::Object, survival::fault::FaultError};
-use containers::DockerNameKind;
+use containers::{ComposeContainer, DockerNameKind};
 use std::path::Path;
 
 /// Every verb with its flags. `name|n` has a short form, and a flag that ends in `=` takes a value.
@@ -41,8 +44,10 @@ pub(super) const VERBS: &[(&str, &str)] = &[
     ("down", "volumes|v remove-orphans timeout|t="),
 ];
 
-/// Replaces entries of [`VERBS`] for `docker compose`. These verbs lack flags that another verb of
-/// Compose has, so [`DOCKER_ONLY_FLAGS`] cannot list those flags.
+/// The entries that replace those of [`VERBS`] for `docker compose`.
+///
+/// For example, `docker cp` has `--quiet`, and `docker compose cp` does not. [`DOCKER_ONLY_FLAGS`]
+/// cannot list that flag, because `docker compose ps` has it too.
 const COMPOSE_OVERRIDES: &[(&str, &str)] =
     &[("cp", "index="), ("ps", "quiet|q all|a services status= filter= format=")];
 
@@ -83,6 +88,7 @@ impl DockerCommand {
         let (name_kind, words) = match words {
             _ if is_compose => (DockerNameKind::Services, words),
             [first, rest @ ..] if first == "compose" => (DockerNameKind::Services, rest),
+            // `docker container stop` is another spelling of `docker stop`.
             [first, rest @ ..] if first == "container" => (DockerNameKind::Containers, rest),
             _ => (DockerNameKind::Containers, words),
         };
@@ -91,8 +97,13 @@ impl DockerCommand {
             DockerNameKind::Containers => "docker",
         };
 
-        let project_flags = if name_kind == DockerNameKind::Services && words != ["--version"] {
-            // These flags end at the verb.
+        // In `docker compose -f a.yaml up -d`, the flags before the verb are about the project. The
+        // verb and all words after it end up in `positional`. A lone `--version` is treated as a
+        // verb.
+        let may_have_project_flags =
+            name_kind == DockerNameKind::Services && words != ["--version"];
+        let project_flags = if may_have_project_flags {
+            // This makes the flags end at the first other word, which is the verb.
             let takes_command = true;
             Args::parse_docker(program, words, COMPOSE_FLAGS, takes_command)?
         } else {
@@ -102,36 +113,35 @@ impl DockerCommand {
             return Err(unknown_command(program));
         };
 
-        let name = format!("{program} {verb}");
-        let args = parse_verb_args(name_kind, &name, verb, verb_words)?;
-        refuse_flags_of_other_program(name_kind, &name, &args)?;
+        let program_and_verb = format!("{program} {verb}");
+        let args = parse_verb_args(name_kind, &program_and_verb, verb, verb_words)?;
+        refuse_flags_of_other_program(name_kind, &program_and_verb, &args)?;
 
         let verb = verb.clone();
         let command = Self { name_kind, program, project_flags, verb, args };
-        command.refuse_unsupported_usage(&name)?;
+        command.refuse_unsupported_usage(&program_and_verb)?;
         Ok(command)
     }
 
-    /// Refuses the forms of a supported verb that cannot work in a scenario. `name` is the program
-    /// with its verb.
-    fn refuse_unsupported_usage(&self, name: &str) -> Result<(), CallError> {
+    /// Refuses the forms of a supported verb that cannot work in a scenario.
+    fn refuse_unsupported_usage(&self, program_and_verb: &str) -> Result<(), CallError> {
         let args = &self.args;
         let is_up = self.verb == "up";
 
         if is_up && !args.switch_or("detach", false)? && !args.switch_or("wait", false)? {
-            return Err(CallError::refused(name, "it would not return; add `-d`"));
+            return Err(CallError::refused(program_and_verb, "it would not return; add `-d`"));
         }
-        if name == "docker compose rm" && !args.switch_or("force", false)? {
+        if program_and_verb == "docker compose rm" && !args.switch_or("force", false)? {
             return Err(CallError::refused(
-                name,
+                program_and_verb,
                 "it would ask before it removes anything; add `-f`",
             ));
         }
-        if name == "docker compose ps"
+        if program_and_verb == "docker compose ps"
             && args.values("filter").any(|filter| filter.starts_with("name="))
         {
             return Err(CallError::refused(
-                format!("{name} --filter name"),
+                format!("{program_and_verb} --filter name"),
                 "only `docker` has this filter; name the service",
             ));
         }
@@ -148,10 +158,10 @@ impl DockerCommand {
     }
 }
 
-/// Parses the words after the verb. `name` is the program with its verb, for messages.
+/// Parses the words after the verb. `program_and_verb`, such as `docker stop`, is for messages.
 fn parse_verb_args(
     name_kind: DockerNameKind,
-    name: &str,
+    program_and_verb: &str,
     verb: &str,
     words: &[String],
 ) -> Result<Args, CallError> {
@@ -159,7 +169,7 @@ fn parse_verb_args(
         return Ok(Args::default());
     }
     if name_kind == DockerNameKind::Containers && ["up", "down"].contains(&verb) {
-        return Err(unknown_command(name));
+        return Err(unknown_command(program_and_verb));
     }
 
     let overrides: &[(&str, &str)] = match name_kind {
@@ -167,17 +177,17 @@ fn parse_verb_args(
         DockerNameKind::Containers => &[],
     };
     let Some(&(_, flags)) = overrides.iter().chain(VERBS).find(|(known, _)| *known == verb) else {
-        return Err(unknown_command(name));
+        return Err(unknown_command(program_and_verb));
     };
 
     let takes_command = ["exec", "run"].contains(&verb);
-    Args::parse_docker(name, words, flags, takes_command)
+    Args::parse_docker(program_and_verb, words, flags, takes_command)
 }
 
 /// The real `docker` fails at a flag that only `docker compose` has, and the other way round.
 fn refuse_flags_of_other_program(
     name_kind: DockerNameKind,
-    command: &str,
+    program_and_verb: &str,
     args: &Args,
 ) -> Result<(), CallError> {
     let (foreign_flags, other_program) = match name_kind {
@@ -186,7 +196,7 @@ fn refuse_flags_of_other_program(
     };
     match foreign_flags.iter().find(|flag| args.value(flag).is_some()) {
         Some(flag) => Err(CallError::refused(
-            format!("{command} --{flag}"),
+            format!("{program_and_verb} --{flag}"),
             format!("only `{other_program}` has this flag; leave it out"),
         )),
         None => Ok(()),
@@ -198,8 +208,11 @@ fn unknown_command(command: &str) -> CallError {
     CallError::refused(command, format!("a procedure can use {}", verbs.join(", ")))
 }
 
-/// Returns the reason why a command in a script would be refused, without running it. Returns
-/// `None` if it is supported, or if the refused part has a variable, which may expand to anything.
+/// Checks a command of a script without running it. Returns the reason if it would be refused.
+///
+/// Returns `None` if the command is supported. It also does so if the reason quotes a shell
+/// variable, as for `docker $ACTION`, because the variable may expand to something that is
+/// supported.
 pub(in crate::scenario::runbook) fn refusal(is_compose: bool, words: &[String]) -> Option<String> {
     match DockerCommand::parse(is_compose, words) {
         Err(CallError::Refused(reason)) if !reason.contains('$') => {
@@ -239,6 +252,7 @@ pub(super) async fn run_docker(
         "up" => Box::pin(lifecycle::up(call, &args)).await,
         "rm" => Box::pin(removal::rm(call, name_kind, &args)).await,
         "down" => Box::pin(removal::down(call, &args)).await,
+        // Only `version` and `--version` are left, because parsing has refused any other verb.
         // Scripts ask for the version to choose between `docker compose` and `docker-compose`.
         _ => call.print_line(format!("{program} of redis-conformance")).await,
     }
@@ -284,25 +298,21 @@ impl From<FaultError> for CallError {
 
 /// Runs `docker logs` or `docker compose logs`.
 async fn logs(call: &ToolCall, name_kind: DockerNameKind, args: &Args) -> Result<(), CallError> {
-    // Docker treats any value that is not a count as `all`.
+    // `tail` is the number of lines to print. Docker prints all lines if the flag is missing or is
+    // not a count.
     let tail = args.value("tail").and_then(|tail| tail.parse().ok()).unwrap_or(usize::MAX);
     let has_prefix =
         name_kind == DockerNameKind::Services && !args.switch_or("no-log-prefix", false)?;
 
     for container in containers::from_args(call, name_kind, args).await? {
-        // Docker has one log for all starts of a container. A target keeps only the last two.
         let restarts = container.status().restarts;
-        let mut log = Vec::new();
-        if restarts > 0 {
-            let previous = true;
-            log = call.target.logs(&container.reference, previous).await?;
-        }
-        let previous = false;
-        log.extend(call.target.logs(&container.reference, previous).await?);
-        let log = String::from_utf8_lossy(&log);
+        let log = log_of_last_two_starts(call, &container).await?;
 
         let line_count = log.lines().count();
-        if restarts > 1 && line_count < tail {
+        // Docker has one log for all starts of a container. After a second restart, the oldest
+        // lines are lost here, so refuse a command that asks for more lines than remain.
+        let has_lost_lines = restarts > 1;
+        if has_lost_lines && line_count < tail {
             let why = format!(
                 "only the last two starts of {} have a log; add --tail {line_count}",
                 container.name
@@ -319,6 +329,24 @@ async fn logs(call: &ToolCall, name_kind: DockerNameKind, args: &Args) -> Result
         call.write_stdout(output).await?;
     }
     Ok(())
+}
+
+/// Returns the log of the container's current start, preceded by that of its previous start if it
+/// has restarted. No older log is kept.
+async fn log_of_last_two_starts(
+    call: &ToolCall,
+    container: &ComposeContainer,
+) -> Result<String, CallError> {
+    // The values for the flag of `Target::logs` that asks for the previous start.
+    const PREVIOUS_START: bool = true;
+    const CURRENT_START: bool = false;
+
+    let mut log = Vec::new();
+    if container.status().restarts > 0 {
+        log.extend(call.target.logs(&container.reference, PREVIOUS_START).await?);
+    }
+    log.extend(call.target.logs(&container.reference, CURRENT_START).await?);
+    Ok(String::from_utf8_lossy(&log).into_owned())
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! Implements `docker ps` and `docker compose ps`. The name of a container also serves as its id.
+//! Implements `docker ps` and `docker compose ps` for the shell commands of a scenario.
+//!
+//! The scenario runs each container of a Compose service as a pod, and the service's health check
+//! as the pod's readiness probe. The name of a container also serves as its id.
 
 use super::{
     super::{CallError, ToolCall, fields::text, flags::Args},
@@ -65,9 +68,11 @@ fn line_template(args: &Args) -> Result<Option<&str>, CallError> {
     }
 }
 
-/// Records an assumption (a difference between the run and production) for each service beside
-/// Redis that has no container in the scenario. A script that looks for such a service fails
-/// through no fault of its own, and the assumption can explain that failure.
+/// Records an *assumption*, a difference between this run and production, for each service other
+/// than Redis that has no container in the scenario.
+///
+/// For example, `docker ps | grep web` fails if the image of `web` is not available here. That is
+/// not the script's fault, and the assumption keeps such a failure from counting against it.
 async fn record_missing_services(call: &mut ToolCall) -> Result<(), CallError> {
     let containers = containers::all(call).await?;
     let has_container = |service: &Object| {
@@ -92,11 +97,11 @@ async fn record_missing_services(call: &mut ToolCall) -> Result<(), CallError> {
 
 /// Whether the container is listed under `--filter`, `--status` and `--all`.
 fn passes_filters(container: &ComposeContainer, args: &Args) -> Result<bool, CallError> {
-    let mut states: Vec<&str> = args.values("status").collect();
+    let mut wanted_states: Vec<&str> = args.values("status").collect();
     let mut name_patterns = Vec::new();
     for filter in args.values("filter") {
         match filter.split_once('=') {
-            Some(("status", state)) => states.push(state),
+            Some(("status", state)) => wanted_states.push(state),
             Some(("name", pattern)) if !pattern.contains(UNSUPPORTED_IN_NAME) => {
                 name_patterns.push(pattern);
             }
@@ -111,16 +116,19 @@ fn passes_filters(container: &ComposeContainer, args: &Args) -> Result<bool, Cal
 
     let has_name = name_patterns.is_empty()
         || name_patterns.iter().any(|pattern| name_matches(&container.name, pattern));
-    let is_in_state = if states.is_empty() {
+    let is_in_state = if wanted_states.is_empty() {
+        // Without a filter on the state, only `--all` lists a container that has exited.
         args.switch_or("all", false)? || state(container) != "exited"
     } else {
-        states.contains(&state(container))
+        wanted_states.contains(&state(container))
     };
     Ok(has_name && is_in_state)
 }
 
 /// Whether the pattern is a part of the name. It may be anchored, as in `^redis$` or `^/redis$`.
 fn name_matches(name: &str, pattern: &str) -> bool {
+    // The anchors are written into the name, so that a plain search matches them. Docker's names
+    // begin with a `/`, which the pattern may leave out.
     let anchored = format!("^/{name}$");
     anchored.contains(pattern) || anchored.replace('/', "").contains(pattern)
 }
@@ -129,7 +137,8 @@ fn state(container: &ComposeContainer) -> &'static str {
     if container.status().is_running() { "running" } else { "exited" }
 }
 
-/// Returns an empty string if the container has no health check or does not run.
+/// Returns the `Health` field: `healthy` or `starting`. As in Docker, it is empty if the container
+/// has no health check or does not run.
 fn health(container: &ComposeContainer) -> &'static str {
     let status = container.status();
     let has_health_check = !container.pod["spec"]["containers"][0]["readinessProbe"].is_null();
@@ -175,6 +184,7 @@ fn field_value(container: &ComposeContainer, field: &str) -> Option<String> {
 /// Replaces each `{{.Field}}` in the template with the container's value.
 fn render_line(template: &str, container: &ComposeContainer) -> Result<String, CallError> {
     let template = template.replace("\\t", "\t");
+    // Each part but the first follows a `{{`, so it looks like `.Names}} and some text`.
     let mut parts = template.split("{{");
     let mut line = parts.next().unwrap_or_default().to_owned();
 

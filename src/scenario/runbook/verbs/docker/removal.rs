@@ -56,16 +56,22 @@ pub(super) async fn rm(
     let mut services: Vec<Object> =
         containers.iter().map(|container| container.service.clone()).collect();
     services.dedup_by_key(|service| service.key());
-    if containers::for_services(call, &services).await?.len() > containers.len() {
+    // Scaling to zero removes all containers of a service, so a single one of several cannot be
+    // removed.
+    let containers_of_services = containers::for_services(call, &services).await?.len();
+    if containers_of_services > containers.len() {
         return Err(CallError::refused(
             "rm",
             "it would leave a part of a service's containers; remove all or none",
         ));
     }
 
+    // `docker rm --force` kills a running container. `docker compose rm --stop` stops it within the
+    // grace period of its service.
+    let timeout_override = None;
     let method = match name_kind {
         DockerNameKind::Containers => StopMethod::Kill,
-        DockerNameKind::Services => StopMethod::Stop(None),
+        DockerNameKind::Services => StopMethod::Stop(timeout_override),
     };
     stop_all(call, &containers, method).await?;
     remove_containers(call, &services).await?;
@@ -106,26 +112,30 @@ async fn containers_to_remove(
 
 /// Scales the services to zero, and waits until their pods are gone.
 async fn remove_containers(call: &mut ToolCall, services: &[Object]) -> Result<(), CallError> {
-    // Record the containers as started, because a removed container no longer counts as stopped.
+    // The caller has just recorded these containers as stopped. A removed container must not stay
+    // on record as stopped, and listing it under `started` is the way to clear that.
     let containers = containers::for_services(call, services).await?;
     call.container_effects
         .started
         .extend(containers.into_iter().map(|container| container.reference));
 
     for service in services {
+        // A file that the service binds from the project, such as `redis.conf`, is only a copy
+        // here. A new container gets a fresh copy, so whatever the old one wrote to it is lost.
         for file in service.copied_files() {
             let message = format!(
                 "Docker keeps what {} writes into the bound file {file}; here a new container \
                  lacks it",
                 service.report_name()
             );
-            // Record the difference from Docker. `Helps` makes the report say that a pass may
-            // depend on it.
+            // An assumption records such a difference from Docker. `Helps` makes the report say
+            // that a pass may depend on it.
             let assumption =
                 Assumption::new(AssumptionKind::LostFiles, VerdictEffect::Helps, file, message);
             call.applied.assumed.push(assumption);
         }
 
+        // List the pods before scaling, because the list leaves out pods that are being deleted.
         let pods = containers::pods_of(call, service).await?;
         call.target.patch(&service.key(), &json!({ "spec": { "replicas": 0 } })).await?;
         for pod in &pods {
@@ -146,13 +156,16 @@ fn project_claims(set: &ManifestSet) -> Vec<&Object> {
 
 /// Returns the names of the claims that stand for the external volumes of a service.
 fn external_claim_names(service: &Object) -> Vec<&str> {
-    let Some(lifecycle) = service.compose_lifecycle() else { return Vec::new() };
+    let Some(compose_settings) = service.compose_lifecycle() else { return Vec::new() };
     let pod_spec = &service.json["spec"]["template"]["spec"];
 
     let mut names = Vec::new();
     for mount in list(pod_spec, "/containers/0/volumeMounts") {
         let mount_path = text(mount, "/mountPath");
-        let is_external = lifecycle.external_volumes.iter().any(|target| target == mount_path);
+        let is_external = compose_settings
+            .external_volumes
+            .iter()
+            .any(|external_path| external_path == mount_path);
         if !is_external {
             continue;
         }
@@ -165,7 +178,10 @@ fn external_claim_names(service: &Object) -> Vec<&str> {
     names
 }
 
-/// Replaces the claim with an empty one, because the next `up` would create the volume again.
+/// Replaces the claim with an empty one.
+///
+/// In Docker, `down --volumes` deletes the volume and the next `up` creates it again. Here `up`
+/// only scales the service, so the empty claim must be created now.
 async fn recreate_claim(call: &ToolCall, claim: &Object) -> Result<(), CallError> {
     let key = claim.key();
     if call.target.get(&key).await?.is_none() {

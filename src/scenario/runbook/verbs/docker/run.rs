@@ -37,28 +37,32 @@ pub(super) async fn run(
     name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
-    let Some((name, arguments)) = args.positional.split_first() else {
+    let Some((image_or_service, container_arguments)) = args.positional.split_first() else {
         return Err(CallError::error("run needs an image or a service"));
     };
 
     let manifests = Arc::clone(&call.scope.manifests);
     let mut spec = match name_kind {
-        DockerNameKind::Containers => pod_spec_for_image(&manifests, name, args)?,
-        DockerNameKind::Services => Box::pin(pod_spec_for_service(call, name, args)).await?,
+        DockerNameKind::Containers => pod_spec_for_image(&manifests, image_or_service, args)?,
+        DockerNameKind::Services => {
+            Box::pin(pod_spec_for_service(call, image_or_service, args)).await?
+        }
     };
-    let command = command_line(&spec["containers"][0], arguments, args)?;
+    let command = command_line(&spec["containers"][0], container_arguments, args)?;
     set_user(&mut spec, args)?;
     let mut binds = mount_volumes(call, &mut spec, name_kind, args).await?;
 
+    // The helper runs in the namespace of the project, and is removed even if the command fails.
     let first_service = manifests.objects.iter().find(|object| object.is_of_compose());
     let namespace = first_service.map_or("default", Object::namespace);
     let helper = IdlePod::start(call, namespace, spec).await?;
     let result = run_with_binds(call, &helper, &mut binds, name_kind, args, &command).await;
     helper.remove(call).await?;
 
-    // A stand-in is a program of this machine that runs in place of an image, without the image's
-    // other tools.
     let output = result?;
+
+    // If an image is not available, a program of this machine runs in its place, as its "stand-in".
+    // That lacks the image's other tools, so "command not found" is then not the runbook's fault.
     if output.code == COMMAND_NOT_FOUND
         && let Some(image) = helper.applied.stand_ins.first()
     {
@@ -97,12 +101,14 @@ fn pod_spec_for_image(
 ) -> Result<Value, CallError> {
     let networks = network_names(manifests);
     let dns_policy = match args.value("network") {
-        // Service names do not resolve on Docker's default network. Likewise, no name server
-        // answers a pod with this policy.
+        // On Docker's default network, a name such as `redis` does not resolve. The DNS policy
+        // `Default` has the same effect, because the pod then does not use the cluster's name
+        // server.
         None | Some("bridge" | "none") => {
             refuse_ip_addresses(args, &networks)?;
             "Default"
         }
+        // On a network of the project, the names of the services resolve.
         Some(network) if networks.iter().any(|name| name == network) => "ClusterFirst",
         Some(other) => {
             return Err(CallError::refused(
@@ -192,6 +198,7 @@ async fn pod_spec_for_service(
         call.applied.assumed.push(assumption.about(VerdictTopic::MissingFile));
     }
 
+    // The helper does not run the service's own program, so the health check does not apply.
     let mut spec = service.json["spec"]["template"]["spec"].clone();
     pointer::remove(&mut spec, "/containers/0/readinessProbe");
     Ok(spec)
@@ -200,7 +207,7 @@ async fn pod_spec_for_service(
 /// Returns the entry point followed by its arguments.
 fn command_line(
     container: &Value,
-    arguments: &[String],
+    container_arguments: &[String],
     args: &Args,
 ) -> Result<Vec<String>, CallError> {
     let entrypoint_flag = args.value("entrypoint");
@@ -209,10 +216,12 @@ fn command_line(
         None => declared_entrypoint(container)?,
     };
 
-    if arguments.is_empty() && entrypoint_flag.is_none() {
+    // As in Docker, the service's own arguments are dropped if the command line has arguments or
+    // `--entrypoint`.
+    if container_arguments.is_empty() && entrypoint_flag.is_none() {
         words.extend(declared_words(container, "/args"));
     } else {
-        words.extend_from_slice(arguments);
+        words.extend_from_slice(container_arguments);
     }
 
     if starts_server(&words) {
@@ -235,8 +244,11 @@ fn split_entrypoint(entrypoint: &str) -> Result<Vec<String>, CallError> {
     Ok(entrypoint.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Returns the entry point that the container declares. It may be empty only for an image whose own
-/// entry point passes any command on, and can therefore be left out.
+/// Returns the entry point that the container declares.
+///
+/// If it declares none, Docker would use the image's entry point, which is not known here. That
+/// does no harm for the official Redis image or for a plain shell image, because they just run the
+/// command that they get. Any other image is refused.
 fn declared_entrypoint(container: &Value) -> Result<Vec<String>, CallError> {
     let words = declared_words(container, "/command");
 
@@ -252,7 +264,8 @@ fn declared_entrypoint(container: &Value) -> Result<Vec<String>, CallError> {
     Ok(words)
 }
 
-/// Returns the container's `command` or `args`, with each `$$` unescaped.
+/// Returns the container's `command` or `args`. Kubernetes writes a `$` in them as `$$`. Expanding
+/// them without any variables undoes only that.
 fn declared_words(container: &Value, field: &str) -> Vec<String> {
     list(container, field)
         .iter()
@@ -288,7 +301,10 @@ fn set_user(spec: &mut Value, args: &Args) -> Result<(), CallError> {
     Ok(())
 }
 
-/// Adds the mounts of `--volumes-from` and `--volume`. Returns the bound folders among them.
+/// Adds the mounts of `--volumes-from` and `--volume` to the pod.
+///
+/// A pod cannot mount a folder of this machine, so it gets an empty volume instead. These folders
+/// are returned, for the caller to copy in and out.
 async fn mount_volumes(
     call: &ToolCall,
     spec: &mut Value,
@@ -333,7 +349,11 @@ fn mount_service_volumes(spec: &mut Value, service: &Object) -> Result<(), CallE
         let Some(volume) = volumes.iter().find(|volume| volume["name"] == mount["name"]) else {
             continue;
         };
-        if volume["emptyDir"].is_object() && mount["subPath"].is_null() {
+        // An `emptyDir` belongs to one pod, so the helper would get an empty folder in place of the
+        // service's data. One with a `subPath` is accepted: it holds only a copy of a bound file,
+        // such as the config of a Sentinel.
+        let is_private_folder = volume["emptyDir"].is_object() && mount["subPath"].is_null();
+        if is_private_folder {
             let why = format!(
                 "{} of {} is on no named volume; give it one",
                 text(mount, "/mountPath"),

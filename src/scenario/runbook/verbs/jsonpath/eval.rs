@@ -41,10 +41,13 @@ pub(super) fn find<'v>(
     Ok(values)
 }
 
+/// Applies one step of a path, such as `.name` or `[0]`, to each value that the earlier steps
+/// found.
 fn apply_step<'v>(step: &JsonPathStep, values: &[&'v Value]) -> Result<Vec<&'v Value>, String> {
     let mut results = Vec::new();
 
-    // The results of a union are ordered by path first; all others are ordered by value.
+    // A union has an order of its own. `.items[*]['a','b']` gives the `a` of every item, and then
+    // the `b` of every item. Any other step goes through the values one by one.
     if let JsonPathStep::Union(paths) = step {
         for path in paths {
             for value in values {
@@ -63,6 +66,7 @@ fn apply_step<'v>(step: &JsonPathStep, values: &[&'v Value]) -> Result<Vec<&'v V
             JsonPathStep::Filter { left, right } => {
                 results.extend(filter(value, left, right.as_ref())?);
             }
+            // A union was handled above.
             JsonPathStep::Union(_) => {}
         }
     }
@@ -106,7 +110,9 @@ fn go_type_name(value: &Value) -> &'static str {
     }
 }
 
+/// Returns the items that `[n]` or `[start:end:step]` selects.
 fn slice(value: &Value, bounds: SliceBounds) -> Result<Vec<&Value>, String> {
+    // `[0]` of null finds nothing, whereas `[0]` of an empty array is an error.
     if value.is_null() {
         return Ok(Vec::new());
     }
@@ -115,6 +121,7 @@ fn slice(value: &Value, bounds: SliceBounds) -> Result<Vec<&Value>, String> {
     };
 
     let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
+    // A negative index counts from the end.
     let absolute = |index: i64| if index < 0 { index + length } else { index };
     let (start, end, step) = match bounds {
         SliceBounds::Index(index) => (absolute(index), absolute(index) + 1, 1),
@@ -122,6 +129,7 @@ fn slice(value: &Value, bounds: SliceBounds) -> Result<Vec<&Value>, String> {
             (start.map_or(0, absolute), end.map_or(length, absolute), step)
         }
     };
+    // An empty range is never out of bounds, so `[0:]` works on an empty array.
     if start == end {
         return Ok(Vec::new());
     }
@@ -141,7 +149,8 @@ fn check_bounds(start: i64, end: i64, length: i64) -> Result<(), String> {
         return Err(out_of_bounds(start));
     }
     if !(0..=length).contains(&end) {
-        return Err(out_of_bounds(end - 1));
+        let last_index = end - 1;
+        return Err(out_of_bounds(last_index));
     }
     if start > end {
         return Err(format!("starting index {start} is greater than ending index {end}"));
@@ -153,7 +162,7 @@ fn check_bounds(start: i64, end: i64, length: i64) -> Result<(), String> {
 fn filter<'v>(
     value: &'v Value,
     left: &FilterOperand,
-    right: Option<&(Compare, FilterOperand)>,
+    comparison: Option<&(Compare, FilterOperand)>,
 ) -> Result<Vec<&'v Value>, String> {
     let Some(items) = array_items(value) else {
         return Err(format!(
@@ -164,21 +173,23 @@ fn filter<'v>(
 
     let mut passed = Vec::new();
     for item in items {
-        if passes_filter(item, left, right)? {
+        if passes_filter(item, left, comparison)? {
             passed.push(item);
         }
     }
     Ok(passed)
 }
 
-/// A filter without a right operand only tests that the left one exists.
+/// Whether an item passes a filter. In `[?(@.type=="Ready")]`, `left` is `@.type`, and `comparison`
+/// is the operator with its right operand. A filter without one, such as `[?(@.type)]`, only tests
+/// that `left` exists.
 fn passes_filter(
     item: &Value,
     left: &FilterOperand,
-    right: Option<&(Compare, FilterOperand)>,
+    comparison: Option<&(Compare, FilterOperand)>,
 ) -> Result<bool, String> {
     let Some(left) = operand_value(item, left)? else { return Ok(false) };
-    let Some((compare, right)) = right else { return Ok(true) };
+    let Some((operator_accepts, right)) = comparison else { return Ok(true) };
     let Some(right) = operand_value(item, right)? else { return Ok(false) };
 
     let order = match (left, right) {
@@ -189,7 +200,7 @@ fn passes_filter(
         }
         _ => return Err(String::from("incompatible types for comparison")),
     };
-    Ok(compare(order))
+    Ok(operator_accepts(order))
 }
 
 /// Returns `None` if the operand is a path that finds nothing in the item.

@@ -1,5 +1,7 @@
-//! Parses the text of a JSONPath template. As in `kubectl`'s error messages, an "action" is the
-//! part between a pair of braces.
+//! Parses the text of a JSONPath template, such as `{range .items[*]}{.metadata.name}{"\n"}{end}`.
+//!
+//! As in `kubectl`'s error messages, an "action" is the part between a pair of braces. It is a
+//! path, a quoted text, the start of a `range`, or its `end`.
 
 use super::{Compare, FilterOperand, JsonPathNode, JsonPathStep, SliceBounds};
 use serde_json::Value;
@@ -28,7 +30,8 @@ fn syntax_error<T>(message: impl Into<String>) -> Result<T, String> {
 /// A `{range …}` whose `{end}` has not been read yet.
 struct OpenRange {
     path: Vec<JsonPathStep>,
-    /// The nodes before the range, in the list that the range will become part of.
+    /// The nodes that were parsed before the range began. They are put aside while its body is
+    /// parsed, and `{end}` appends the finished range to them.
     outer_nodes: Vec<JsonPathNode>,
 }
 
@@ -98,6 +101,7 @@ impl QuoteTracker {
 /// Returns the position of the `}` or `]` that matches an opening one just before `text`. Quoted
 /// and escaped characters are skipped.
 fn find_closing(text: &str, closing: char) -> Result<usize, String> {
+    let seeks_brace = closing == '}';
     let mut quotes = QuoteTracker::default();
     let mut bracket_depth = 0;
     for (position, letter) in text.char_indices() {
@@ -105,8 +109,9 @@ fn find_closing(text: &str, closing: char) -> Result<usize, String> {
         if !is_syntax {
             continue;
         }
-        // Only brackets nest.
-        if letter == closing && (closing == '}' || bracket_depth == 0) {
+        // Braces do not nest, so the first `}` ends an action. Brackets do, as in `[?(@.a[0]==1)]`.
+        let is_outermost = seeks_brace || bracket_depth == 0;
+        if letter == closing && is_outermost {
             return Ok(position);
         }
         match letter {
@@ -116,9 +121,10 @@ fn find_closing(text: &str, closing: char) -> Result<usize, String> {
         }
     }
 
-    if closing == '}' && quotes.open_quote.is_some() {
+    // The text has ended too early. Name the innermost thing that is still open.
+    if seeks_brace && quotes.open_quote.is_some() {
         syntax_error("unterminated quoted string")
-    } else if closing == '}' && bracket_depth <= 0 {
+    } else if seeks_brace && bracket_depth <= 0 {
         syntax_error("unclosed action")
     } else {
         syntax_error("unterminated array")
@@ -222,7 +228,9 @@ fn parse_brackets(content: &str) -> Result<JsonPathStep, String> {
     if let Some(condition) = content.strip_prefix("?(").and_then(|rest| rest.strip_suffix(')')) {
         return parse_filter(condition);
     }
-    if !content.contains(',') && !content.starts_with(QUOTES) {
+    // A single quoted name, as in `['a']`, is a union with one member.
+    let is_union = content.contains(',') || content.starts_with(QUOTES);
+    if !is_union {
         return parse_slice(content).map(JsonPathStep::Slice);
     }
 
@@ -230,6 +238,7 @@ fn parse_brackets(content: &str) -> Result<JsonPathStep, String> {
     Ok(JsonPathStep::Union(members.collect::<Result<_, _>>()?))
 }
 
+/// Parses one member of a union, such as `0` or `'name'`, into the path that it stands for.
 fn parse_union_member(member: &str) -> Result<Vec<JsonPathStep>, String> {
     let Some(after_quote) = member.strip_prefix(QUOTES) else {
         return Ok(vec![parse_brackets(member)?]);
@@ -264,7 +273,8 @@ fn parse_slice(content: &str) -> Result<SliceBounds, String> {
     }
 }
 
-/// Parses one number of `slice`. Returns `None` if the number is left out.
+/// Parses one number of a slice. Returns `None` if it is left out, as the end is in `1:`. The whole
+/// `slice` is needed only for the error message.
 fn parse_optional_index(part: &str, slice: &str) -> Result<Option<i64>, String> {
     match part.trim() {
         "" => Ok(None),

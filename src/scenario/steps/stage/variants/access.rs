@@ -29,8 +29,9 @@ pub(in crate::scenario::steps) const DERIVED_POLICY: &str = "redis-conformance-r
 const TLS_VOLUME: &str = "redis-conformance-tls";
 const TLS_FOLDER: &str = "/redis-conformance-tls";
 
-/// Returns the containers that are configured for Redis, and the application servers of built-in
-/// systems, which find Redis without being configured for it.
+/// Returns the containers that are clients of Redis. Most are recognized by their configuration,
+/// such as a `REDIS_URL`. The application of a built-in system finds Redis without that, so it is
+/// recognized by the port of its Service.
 fn clients(set: &ManifestSet, built_ins: BuiltIns) -> Vec<ContainerId> {
     let roles = Roles::of(set);
     let configured = roles.clients.into_iter().map(|client| client.id);
@@ -68,7 +69,7 @@ pub(in crate::scenario::steps) fn client_workloads<'set>(
 
 /// Gives Redis a password, unless it has one, and passes it to the clients and exporters.
 pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> StepResult {
-    let redis = RedisUnderTest::in_set(set, None)?.role;
+    let redis = RedisUnderTest::only_in(set)?.role;
     if redis.password.is_some_and(|password| password.value.is_some()) {
         return Ok(());
     }
@@ -78,7 +79,8 @@ pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> St
     containers.push(redis.server.id.clone());
     for id in &containers {
         set_variable(set, id, "REDIS_PASSWORD", PASSWORD)?;
-        // For probes, and for init containers that wait for Redis.
+        // `redis-cli` reads this variable, so probes and scripts that wait for Redis can log in
+        // too.
         set_variable(set, id, "REDISCLI_AUTH", PASSWORD)?;
     }
 
@@ -86,10 +88,12 @@ pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> St
     add_options(set, &redis.server.id, Program::Redis, &options)
 }
 
-/// Adds a NetworkPolicy that admits only the clients of Redis. Policies add up, so manifests
-/// that already limit the ingress of Redis are tested with their own policy alone.
+/// Adds a NetworkPolicy that admits only the clients of Redis.
+///
+/// Does nothing if the manifests already limit the ingress of Redis. Policies add up, so a second
+/// one could admit a client that the user's own policy blocks by mistake.
 pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> StepResult {
-    let redis = RedisUnderTest::in_set(set, None)?;
+    let redis = RedisUnderTest::only_in(set)?;
     let limits_ingress = |policy: &Object| Direction::Ingress.is_limited_by(&policy.json);
     if redis.role.policies.iter().filter_map(|key| set.get(key)).any(limits_ingress) {
         return Ok(());
@@ -99,6 +103,7 @@ pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> St
         .iter()
         .map(|client| policy_peer(client, &redis.workload.namespace))
         .collect();
+    // `field` returns the JSON at this pointer in the workload of Redis, here its pod template.
     let labels =
         field(set, &redis.role.server.id, &redis.template_pointer)?["metadata"]["labels"].clone();
     set.add(json!({
@@ -128,25 +133,27 @@ fn policy_peer(client: &Workload<'_>, policy_namespace: &str) -> Value {
 /// Moves Redis and Sentinel to TLS on their own ports, together with their probes, scripts and
 /// exporters.
 pub(super) fn enable_tls(set: &mut ManifestSet) -> StepResult {
-    let redis = RedisUnderTest::in_set(set, None)?;
+    let redis = RedisUnderTest::only_in(set)?;
     if redis.role.server.tls.is_some() {
         return Ok(());
     }
     let roles = Roles::of(set);
 
-    // Redis and Sentinel may share a pod, which must be changed only once.
-    let mut pods = BTreeMap::new();
+    // Redis and Sentinel may share a pod, which must be changed only once, or its `redis-cli` would
+    // get the flags twice. So the pod specs are first collected by workload.
+    let mut pod_specs_by_workload = BTreeMap::new();
     let sentinels = roles.sentinels.iter().map(|sentinel| (&sentinel.server, Program::Sentinel));
     for (server, program) in sentinels.chain([(&redis.role.server, Program::Redis)]) {
         add_tls_options(set, server, program)?;
         if let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) {
-            pods.insert(&server.id.workload, (&server.id, workload.pod_spec()));
+            pod_specs_by_workload.insert(&server.id.workload, (&server.id, workload.pod_spec()));
         }
     }
-    for (id, pod_spec) in pods.into_values() {
-        enable_tls_in_pod(field(set, id, &pod_spec)?);
+    for (id, pod_spec_pointer) in pod_specs_by_workload.into_values() {
+        enable_tls_in_pod(field(set, id, &pod_spec_pointer)?);
     }
 
+    // Scripts in ConfigMaps may call `redis-cli` too.
     for object in &mut set.objects {
         if object.kind() == "ConfigMap" {
             add_tls_to_redis_cli(&mut object.json);
@@ -198,6 +205,8 @@ fn enable_tls_in_exporter(
     set_variable(set, exporter, "REDIS_ADDR", &address)?;
     set_variable(set, exporter, "REDIS_EXPORTER_TLS_CA_CERT_FILE", &ca_file)?;
 
+    // A flag overrides the variable, so an address in the arguments is replaced too. The flag may
+    // have one dash or two.
     let container = field(set, exporter, &exporter.pointer)?;
     let Some(Value::Array(arguments)) = container.get_mut("args") else { return Ok(()) };
     for argument in arguments {

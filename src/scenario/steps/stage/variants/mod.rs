@@ -34,13 +34,15 @@ const SIMPLE_VARIANTS: &[(&str, VariantEdit)] = &[
     ("emptydir", |set, _| data_on_an_empty_dir(set)),
     ("fast-ssd", |set, _| set_storage_class(set, "fast-ssd")),
     ("local-path", |set, _| set_storage_class(set, "local-path")),
+    // Without an overlay `dev`, the manifests are used as they are.
     ("dev", |_, _| Ok(())),
     ("persistence", |set, _| persist(set)),
+    // This overlay adds a client application, which cannot be derived. The manifests must have one.
     ("catalog-api", |set, _| require_clients(set)),
 ];
 
-/// A derivable variant whose change a start script or a probe can defeat. The module `confirm`
-/// checks that it took effect.
+/// A derivable variant whose change may have no effect, for example because a start script sets the
+/// same option again. The module `confirm` checks on the running Redis that it took effect.
 struct VariantToConfirm {
     name: &'static str,
     /// Completes the sentence "the variant NAME …" in the report.
@@ -96,15 +98,16 @@ pub(in crate::scenario::steps) fn configure(
     set: &mut ManifestSet,
     settings: &[(&str, &str)],
 ) -> StepResult {
-    let id = RedisUnderTest::in_set(set, None)?.role.server.id;
+    let id = RedisUnderTest::only_in(set)?.role.server.id;
     if settings.is_empty() {
         return Ok(());
     }
-    edit::require_container(change::configure(set, &id, settings), &id)
+    let has_found_container = change::configure(set, &id, settings);
+    edit::require_container(has_found_container, &id)
 }
 
 fn scale(set: &mut ManifestSet, replicas: u64) -> StepResult {
-    let id = RedisUnderTest::in_set(set, None)?.role.server.id;
+    let id = RedisUnderTest::only_in(set)?.role.server.id;
     edit::field(set, &id, "/spec")?["replicas"] = json!(replicas);
     Ok(())
 }
@@ -142,10 +145,10 @@ fn pod_spec<'set>(
     edit::field(set, &redis.role.server.id, &format!("{}/spec", redis.template_pointer))
 }
 
-/// Replaces the data volume with an emptyDir, as in the document's *before* example. If there is no
-/// data volume, mounts an emptyDir.
+/// Replaces the data volume with an emptyDir, which is how the document shows a Redis before it
+/// gets persistence. If there is no data volume, mounts an emptyDir.
 fn data_on_an_empty_dir(set: &mut ManifestSet) -> StepResult {
-    let redis = RedisUnderTest::in_set(set, None)?;
+    let redis = RedisUnderTest::only_in(set)?;
     let has_replaced_volume = change::move_data_to_empty_dir(set, &redis.role);
     if has_replaced_volume {
         Ok(())
@@ -157,7 +160,7 @@ fn data_on_an_empty_dir(set: &mut ManifestSet) -> StepResult {
 /// Sets the storage class of the claim that holds the data. If Redis uses no claim, sets that of
 /// the first claim in its namespace.
 fn set_storage_class(set: &mut ManifestSet, class: &str) -> StepResult {
-    let redis = RedisUnderTest::in_set(set, None)?;
+    let redis = RedisUnderTest::only_in(set)?;
     let claim = set
         .objects
         .iter_mut()
@@ -178,7 +181,7 @@ fn set_storage_class(set: &mut ManifestSet, class: &str) -> StepResult {
 /// may write, and a strategy that never runs two Redis on one claim.
 fn persist(set: &mut ManifestSet) -> StepResult {
     persist_literally(set)?;
-    let redis = RedisUnderTest::in_set(set, None)?;
+    let redis = RedisUnderTest::only_in(set)?;
     pod_spec(set, &redis)?["securityContext"]["fsGroup"] = json!(1000);
     if redis.workload.kind == "Deployment" {
         edit::field(set, &redis.role.server.id, "/spec")?["strategy"] =
@@ -187,8 +190,8 @@ fn persist(set: &mut ManifestSet) -> StepResult {
     Ok(())
 }
 
-/// Changes nothing, and fails unless the set has a long-running client. Manifests without an
-/// overlay that adds clients may include clients already.
+/// Fails unless the set has a long-running client of Redis. It changes nothing, and takes `&mut`
+/// only because it is used as a [`VariantEdit`].
 fn require_clients(set: &mut ManifestSet) -> StepResult {
     // A client that `ends` runs to completion, as a Job does.
     if Roles::of(set).clients.iter().any(|client| !client.ends) {
@@ -214,7 +217,7 @@ fn mount(set: &mut ManifestSet, redis: &RedisUnderTest, volume: Value) -> StepRe
 /// Turns persistence on with only the change that the document describes:
 /// `--appendonly yes` and a claim.
 pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> StepResult {
-    let redis = RedisUnderTest::in_set(set, None)?;
+    let redis = RedisUnderTest::only_in(set)?;
     let volume =
         json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } });
     mount(set, &redis, volume)?;
@@ -239,7 +242,9 @@ declare!(the_manifests_of_the_variant: OnlyReads, MayAddPods, Names(1, "variant"
 async fn the_manifests_of_the_variant(world: &mut World, name: String) -> StepResult {
     world.stage.read_set(&name).await?;
 
-    // An object may seem absent only because its chart could not be rendered.
+    // If a chart of the variant could not be rendered, its objects are missing from the set, and a
+    // step such as "is absent" would pass for that reason alone. So the report lists such charts as
+    // not checked.
     let subject = Arc::clone(&world.stage.case.subject);
     let Some(variant) = subject.parts.variants.get(&name) else { return Ok(()) };
     for untested in variant.untested().iter().filter(|untested| !untested.needs_operator) {
