@@ -1,8 +1,8 @@
 //! Decides how much longer to wait for a deployment to become healthy, and describes the wait.
 //!
 //! There is no fixed timeout. Each problem gets a deadline that follows from the probes and the
-//! Redis settings, and that moves whenever the deployment makes progress. A deadline of 0 means
-//! that waiting does not help. Points in time are milliseconds since the run began.
+//! Redis settings, and that moves whenever the deployment makes progress. Points in time are
+//! milliseconds since the run began.
 //!
 //! A *member* is one Redis or Sentinel container, and a *view* is the result of polling all members
 //! once. The *target* is the environment that runs the pods, such as a Kubernetes cluster.
@@ -18,11 +18,13 @@ use std::{
     time::Duration,
 };
 
-/// A Sentinel asks the master for its replicas every 10 s and announces itself every 2 s.
+/// How long Sentinels take to discover a new server. A Sentinel asks the master for its replicas
+/// every 10 s and announces itself every 2 s.
 const DISCOVERY_MS: u64 = 12_000;
-/// The default `repl-diskless-sync-delay`.
+/// How long a master waits before it starts to sync a replica: the default
+/// `repl-diskless-sync-delay`.
 const FIRST_SYNC_MS: u64 = 5000;
-/// How long Sentinels may take to leave TILT mode.
+/// How long Sentinels may take to leave TILT mode, in which they start no failover.
 const TILT_MS: u64 = 90_000;
 /// CoreDNS caches a missing name for 30 s.
 const DNS_CACHE_MS: u64 = 30_000;
@@ -33,9 +35,10 @@ const FIRST_BACK_OFF_MS: u64 = 10_000;
 const MAX_BACK_OFF_DOUBLINGS: u64 = 5;
 /// Elections that may end in a split vote before the Sentinels count as unable to agree.
 const MAX_ELECTIONS: u64 = 3;
-/// Changes of roles that may extend a wait. A deployment that keeps changing has not recovered.
+/// How many changes of roles may extend a wait. A deployment that keeps changing has not recovered.
 const MAX_ROLE_CHANGES: usize = 30;
-/// The deadline of a problem that waiting does not solve.
+/// The deadline of a problem that waiting does not solve. It is the start of the run, so it has
+/// always passed.
 const DO_NOT_WAIT: u64 = 0;
 
 /// The delays that the manifests and the target impose, in milliseconds.
@@ -65,7 +68,8 @@ impl Timeouts {
 
     /// Returns how long the name of a pod that has come up may still fail to resolve.
     pub(super) fn dns_delay_ms(&self) -> u64 {
-        // The margin includes the time of a DNS cache, so a target with a smaller margin has none.
+        // A target with a DNS cache, such as a cluster with CoreDNS, includes that cache's time in
+        // its margin. So a margin below that time shows that the target has no cache.
         if self.margin_ms >= DNS_CACHE_MS { DNS_CACHE_MS } else { UNCACHED_DNS_MS }
     }
 
@@ -87,6 +91,7 @@ impl Timeouts {
     /// Returns the time from the loss of a master until Sentinels or cluster nodes have replaced
     /// it.
     fn takeover_without_operator_ms(&self, view: &HealthView) -> u64 {
+        // An election is pending if a Sentinel has begun a failover and is able to complete it.
         let takeover_ms = match view.pending_election() {
             Some(monitor) => {
                 election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, MAX_ELECTIONS)
@@ -105,6 +110,7 @@ impl Timeouts {
             self.at_least_operator_failover(self.takeover_without_operator_ms(view)) + rejoin_ms;
 
         match problem.kind {
+            // Running servers can do nothing about a pod that is down.
             kind if kind.is_pod_problem() => 0,
             ProblemKind::SentinelTilt => TILT_MS,
             ProblemKind::ReplicaNotSynced if view.masters().next().is_some() => {
@@ -166,10 +172,13 @@ pub(super) struct WaitProgress {
     milestones: BTreeSet<StartupMilestone>,
     /// When a member last reached a new milestone.
     pub(super) last_milestone_ms: u64,
-    /// The restart count of each container at the time when another container last came up. Those
-    /// restarts do not count as a crash loop, because the container may have needed the other one.
+    /// For each container, the number of restarts that do not count as a crash loop.
+    ///
+    /// For example, a Sentinel exits while its master's name does not resolve. So whenever a member
+    /// comes up, all restarts until then are excused: the others may only have needed that member.
     excused_restarts: BTreeMap<MemberKey, u64>,
-    /// When a member that answers last reached a new milestone.
+    /// When a member last came up, that is, began to answer or became ready. Unlike
+    /// `last_milestone_ms`, this ignores a pod that has only been created.
     came_up_ms: Option<u64>,
     /// How long the name of a pod that has come up may still fail to resolve.
     dns_delay_ms: u64,
@@ -189,12 +198,13 @@ pub(super) struct WaitProgress {
 }
 
 impl WaitProgress {
-    /// Begins the wait after the manifests were applied.
+    /// Begins the first wait, right after the manifests were applied.
     pub(super) fn at_start(timeouts: &Timeouts) -> Self {
         Self { dns_delay_ms: timeouts.dns_delay_ms(), ..Self::default() }
     }
 
-    /// Begins the wait after a fault. The fault itself causes one restart.
+    /// Begins the wait after a fault. The restarts that `before` shows are excused, and one more is
+    /// tolerated, because the fault itself causes it.
     pub(super) fn after_fault(before: &HealthView, now_ms: u64) -> Self {
         let mut progress = Self {
             last_milestone_ms: now_ms,
@@ -210,14 +220,19 @@ impl WaitProgress {
     /// still ends early if a container cannot start.
     pub(super) fn with_time_limit(self, limit: Option<Duration>) -> Self {
         let length_ms = limit.map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
-        let limit_ms = length_ms.map(|length_ms| self.last_milestone_ms.saturating_add(length_ms));
-        Self { fixed_deadline_ms: limit_ms, ..self }
+        // Nothing has been recorded yet, so the last milestone is the start of the wait.
+        let start_ms = self.last_milestone_ms;
+        let fixed_deadline_ms = length_ms.map(|length_ms| start_ms.saturating_add(length_ms));
+        Self { fixed_deadline_ms, ..self }
     }
 
     /// Updates the progress with the result of a poll.
     pub(super) fn record(&mut self, view: &HealthView) {
         self.record_milestones(view);
-        if self.came_up_ms.is_some_and(|came_up_ms| view.at_ms <= came_up_ms + self.dns_delay_ms) {
+        // Until the name of a new member resolves, the containers that need it may still crash.
+        let name_may_not_resolve_yet =
+            self.came_up_ms.is_some_and(|came_up_ms| view.at_ms <= came_up_ms + self.dns_delay_ms);
+        if name_may_not_resolve_yet {
             self.excuse_restarts(view);
         }
         self.record_roles(view);
@@ -265,12 +280,13 @@ impl WaitProgress {
         }
     }
 
-    /// Whether processes or roles keep changing.
+    /// Whether processes or roles keep changing. A member that starts changes them too, so each
+    /// milestone allows one more change.
     pub(super) fn is_flapping(&self) -> bool {
         self.role_changes > MAX_ROLE_CHANGES + self.milestones.len()
     }
 
-    /// Returns the time by which this member must be up; 0 if waiting does not help.
+    /// Returns the time by which this member must be up, or [`DO_NOT_WAIT`].
     pub(super) fn member_deadline(&self, member: &Member, timeouts: &Timeouts) -> u64 {
         if member.terminating {
             return self.last_milestone_ms + timeouts.pod_replacement_ms();
@@ -281,10 +297,12 @@ impl WaitProgress {
             MemberState::Crashing(_) if self.has_restarted_too_often(member) => return DO_NOT_WAIT,
             MemberState::Unschedulable(_) => timeouts.margin_ms / 2,
             MemberState::Crashing(_) | MemberState::Silent(_) | MemberState::Unscheduled => {
+                // This sums the back-offs so far: 10 + 20 + 40 = 70 s after three restarts.
                 let doublings = member.restarts.min(MAX_BACK_OFF_DOUBLINGS);
                 let total_back_off_ms = (FIRST_BACK_OFF_MS << doublings) - FIRST_BACK_OFF_MS;
                 timeouts.pod_replacement_ms() + total_back_off_ms
             }
+            // The server answers, so only its readiness is still missing.
             MemberState::Redis(_) | MemberState::Sentinel(_) => {
                 timeouts.probes_ms
                     + timeouts.margin_ms
@@ -337,19 +355,20 @@ impl WaitProgress {
         problems: &[HealthProblem],
         timeouts: &Timeouts,
     ) -> bool {
-        // The kinds before `Unschedulable` are a crash and protected mode.
         let container_cannot_start = problems
             .iter()
-            .filter(|problem| problem.kind < ProblemKind::Unschedulable)
+            .filter(|problem| matches!(problem.kind, ProblemKind::Crash | ProblemKind::Protected))
             .any(|problem| self.problem_deadline(problem, view, problems, timeouts) == DO_NOT_WAIT);
         if container_cannot_start {
             return true;
         }
 
-        // If a pod's probe needs a write, the pod never becomes ready on a read-only master.
-        // Waiting for that pod would use up the whole limit.
-        self.stays_read_only(view)
-            && view.at_ms > self.last_milestone_ms + timeouts.probes_ms.min(timeouts.margin_ms)
+        // A master with `min-replicas-to-write` stays read-only if all its replicas have the wrong
+        // password. A pod whose probe needs a write then never becomes ready, and waiting for it
+        // would use up the whole limit. So the probes get only a short time.
+        let probes_deadline_ms =
+            self.last_milestone_ms + timeouts.probes_ms.min(timeouts.margin_ms);
+        self.stays_read_only(view) && view.at_ms > probes_deadline_ms
     }
 
     /// Whether all servers run, and the master takes no writes while it refuses the login of each
@@ -362,7 +381,8 @@ impl WaitProgress {
             && view.members.iter().all(Member::answers)
     }
 
-    /// Returns the time by which one of `problems` must be gone; 0 if waiting does not help.
+    /// Returns the time by which `problem` must be gone, or [`DO_NOT_WAIT`]. `problems` are all
+    /// current problems, one of which may block this one.
     fn problem_deadline(
         &self,
         problem: &HealthProblem,
@@ -380,8 +400,9 @@ impl WaitProgress {
             Some(member) if problem.kind.is_pod_problem() => self.member_deadline(member, timeouts),
             Some(_) if self.is_due_to_refused_login(problem, view) => DO_NOT_WAIT,
             None if problem.kind == ProblemKind::MissingPod => {
-                // A StatefulSet creates no further pod while one is not ready. Kinds of problems
-                // are ordered with the most basic first.
+                // A StatefulSet does not create `redis-1` while `redis-0` cannot start, so only the
+                // problem of `redis-0` is worth a wait. The kinds that sort before `MissingPod` are
+                // those of such a pod: it crashes, is in protected mode or is unschedulable.
                 let is_blocked = problems
                     .iter()
                     .any(|other| other.kind < problem.kind && other.workload == problem.workload);

@@ -34,7 +34,8 @@ use std::{
 
 /// Short timeouts, so that a pod that is gone or frozen does not delay the poll of the others.
 pub(super) const POLL_TIMEOUTS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
-/// How long a run waits for a Compose healthcheck that no other service waits for.
+/// How long a run waits for a Compose healthcheck to pass before it goes on without it. See
+/// [`DeployedServer::serves_when_unhealthy`].
 const HEALTHCHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A Redis or Sentinel container of the manifests.
@@ -46,8 +47,9 @@ pub(crate) struct DeployedServer {
     pub(crate) access: ServerAccess,
     /// Containers of its pod whose image is not available.
     pub(crate) containers_without_image: Vec<String>,
-    /// Whether the server counts as ready even if its healthcheck fails. That is so for a Compose
-    /// service that no other service waits for to be healthy.
+    /// Whether the server counts as ready even if its healthcheck fails. Docker keeps sending
+    /// clients to an unhealthy container, so this is true for a Compose service unless another one
+    /// depends on it with `condition: service_healthy`.
     pub(crate) serves_when_unhealthy: bool,
 }
 
@@ -79,7 +81,7 @@ impl HealthProblem {
     }
 }
 
-/// A pod as it was last seen.
+/// A pod as it was last seen, both as raw JSON and parsed.
 pub(crate) struct LivePod {
     pub(crate) json: Value,
     pub(crate) typed: Pod,
@@ -97,17 +99,34 @@ impl LivePod {
     }
 }
 
+/// The result of asking one Redis or Sentinel for its state.
+struct ServerReport {
+    state: MemberState,
+    /// The id of the server's process, which changes at each restart.
+    run_id: Option<String>,
+}
+
+impl ServerReport {
+    /// Creates the report for a server that did not answer. `state` says why.
+    fn unanswered(state: MemberState) -> Self {
+        Self { state, run_id: None }
+    }
+}
+
 /// The running Redis servers and Sentinels that belong together.
 pub(crate) struct LiveDeployment {
     pub(crate) target: Arc<dyn Target>,
     pub(crate) client: Arc<Client>,
     pub(crate) servers: Vec<Rc<DeployedServer>>,
-    /// The names under which Sentinels monitor this deployment; empty if all their masters count.
+    /// The master names, such as `mymaster`, under which Sentinels monitor this deployment. If the
+    /// list is empty, each Sentinel is asked for all its masters.
     pub(crate) monitored_names: Vec<String>,
-    /// The UIDs of pods that run other manifests, and may have another login.
+    /// The UIDs of pods that still run earlier manifests, as during an upgrade. They may have
+    /// another login, so they are not asked for their state.
     pub(super) outdated_pod_uids: BTreeSet<String>,
     /// The processes that faults have ended. The status of a pod may still show one as ready.
     pub(super) ended_by_faults: RefCell<Vec<Member>>,
+    /// The moment from which [`Self::now_ms`] counts.
     began: Instant,
     /// The latest version of each pod that a poll has seen, by UID.
     pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
@@ -165,7 +184,8 @@ impl LiveDeployment {
             }
 
             for pod in &pods_by_namespace[&workload.namespace] {
-                // A placeholder pod only takes the place of a stopped one, and never runs.
+                // To keep a deleted pod away, a fault makes its replacement stay pending. Such a
+                // placeholder never runs, and is no member.
                 if pod_belongs_to(pod, workload) && !is_placeholder(pod) {
                     member_polls.push(self.poll_member(server, self.cache_pod(pod)?));
                 }
@@ -174,7 +194,8 @@ impl LiveDeployment {
         Ok(HealthView { at_ms, members: try_join_all(member_polls).await? })
     }
 
-    /// Returns the parsed pod. It is parsed again only if its status or metadata has changed.
+    /// Stores the pod in the cache, where [`Self::pod`] finds it later, and returns it. It is
+    /// parsed again only if its status or metadata has changed.
     fn cache_pod(&self, json: &Value) -> Result<Rc<LivePod>> {
         let uid = json["metadata"]["uid"].as_str().unwrap_or_default();
         let mut pods = self.pods.borrow_mut();
@@ -241,28 +262,39 @@ impl LiveDeployment {
             member.ready = false;
         }
 
+        let ServerReport { state, run_id } = self.ask_member(server, &member, &pod).await?;
+        Ok(Member { state, run_id, ..member })
+    }
+
+    /// Logs in to a member and asks it for its state, unless its pod shows that it cannot answer.
+    async fn ask_member(
+        &self,
+        server: &DeployedServer,
+        member: &Member,
+        pod: &LivePod,
+    ) -> Result<ServerReport> {
         if self.outdated_pod_uids.contains(&member.uid) {
-            member.state = MemberState::Silent("it has not been replaced".into());
-            return Ok(member);
+            let state = MemberState::Silent("it has not been replaced".into());
+            return Ok(ServerReport::unanswered(state));
         }
-        if let Some(state) = state_if_not_running(&member, &pod) {
-            member.state = state;
-            return Ok(member);
+        if let Some(state) = state_if_not_running(member, pod) {
+            return Ok(ServerReport::unanswered(state));
         }
 
         let login = server.access.login(self.target.as_ref(), &self.client, &pod.typed).await?;
-        member.state = match login {
+        match login {
             LoginOutcome::Ready(endpoint) if server.is_sentinel => {
-                self.ask_sentinel(&endpoint, &mut member.run_id).await?
+                self.ask_sentinel(&endpoint).await
             }
             LoginOutcome::Ready(endpoint) => {
-                self.ask_redis(&endpoint, &server.access.key_prefix(), &mut member.run_id).await?
+                self.ask_redis(&endpoint, &server.access.key_prefix()).await
             }
-            LoginOutcome::NotYet(reason) => MemberState::Silent(reason),
-            LoginOutcome::Protected => MemberState::Protected,
-            LoginOutcome::Refused(reason) => return Err(SurvivalError::Untested(reason)),
-        };
-        Ok(member)
+            LoginOutcome::NotYet(reason) => {
+                Ok(ServerReport::unanswered(MemberState::Silent(reason)))
+            }
+            LoginOutcome::Protected => Ok(ServerReport::unanswered(MemberState::Protected)),
+            LoginOutcome::Refused(reason) => Err(SurvivalError::Untested(reason)),
+        }
     }
 
     /// Whether the pod's status still describes a process that a fault has ended.
@@ -274,13 +306,8 @@ impl LiveDeployment {
         })
     }
 
-    /// Asks a Redis for its state, and sets `run_id` if it answers.
-    async fn ask_redis(
-        &self,
-        endpoint: &Endpoint,
-        key_prefix: &str,
-        run_id: &mut Option<String>,
-    ) -> Result<MemberState> {
+    /// Asks a Redis for its role, its keys and whether it takes writes.
+    async fn ask_redis(&self, endpoint: &Endpoint, key_prefix: &str) -> Result<ServerReport> {
         // `NOBODYS` is the name of a key that never exists. With XX, a write to it changes nothing,
         // but a server that refuses writes refuses this one too.
         let missing_key = format!("{key_prefix}{NOBODYS}");
@@ -299,9 +326,9 @@ impl LiveDeployment {
         let is_loading =
             is_refused_with(dbsize, "LOADING") || is_refused_with(test_write, "LOADING");
         if is_loading || !answers.iter().any(has_value) {
-            return Ok(MemberState::Silent(dbsize.to_string()));
+            return Ok(ServerReport::unanswered(MemberState::Silent(dbsize.to_string())));
         }
-        run_id.clone_from(&info.run_id);
+        let run_id = info.run_id.clone();
 
         let mut redis = match info.text() {
             Some(text) => replies::parse_replication_info(&text),
@@ -309,32 +336,30 @@ impl LiveDeployment {
         };
         redis.keys = dbsize.number().map_or(0, i64::unsigned_abs);
         redis.cluster = replies::cluster_nodes(&cluster_nodes.text().unwrap_or_default());
-        if redis.follows.is_some() {
-            return Ok(MemberState::Redis(redis));
+        let is_replica = redis.follows.is_some();
+        if is_replica {
+            return Ok(ServerReport { state: MemberState::Redis(redis), run_id });
         }
 
-        // The server looks like a master, but so does a replica that allows neither `INFO` nor
-        // `ROLE`.
+        // The server names no master. But a replica whose ACL forbids `INFO` and `ROLE` names none
+        // either. Only its READONLY reply gives it away.
         if is_refused_with(test_write, "READONLY") && info.text().is_none() {
             return Err(SurvivalError::Untested(
                 "a replica answers neither INFO nor ROLE: allow one of them to test replication"
                     .into(),
             ));
         }
+        // MOVED only means that another node of a Redis Cluster has the key's slot.
         if let Answer::Refused(error) | Answer::Unknown(error) = &test_write.answer
             && !error.starts_with("MOVED")
         {
             redis.refuses = Some(error.clone());
         }
-        Ok(MemberState::Redis(redis))
+        Ok(ServerReport { state: MemberState::Redis(redis), run_id })
     }
 
-    /// Asks a Sentinel for its state, and sets `run_id` if it answers.
-    async fn ask_sentinel(
-        &self,
-        endpoint: &Endpoint,
-        run_id: &mut Option<String>,
-    ) -> Result<MemberState> {
+    /// Asks a Sentinel for the masters that it monitors, and for their replicas and Sentinels.
+    async fn ask_sentinel(&self, endpoint: &Endpoint) -> Result<ServerReport> {
         let mut master_names = self.monitored_names.clone();
         if master_names.is_empty() {
             let masters = self
@@ -342,7 +367,7 @@ impl LiveDeployment {
                 .command_within(endpoint, &["SENTINEL", "MASTERS"], POLL_TIMEOUTS)
                 .await?;
             if !has_value(&masters) {
-                return Ok(MemberState::Silent(masters.to_string()));
+                return Ok(ServerReport::unanswered(MemberState::Silent(masters.to_string())));
             }
             master_names
                 .extend(replies::entries(&masters).filter_map(|mut master| master.remove("name")));
@@ -362,11 +387,11 @@ impl LiveDeployment {
             return Err(SurvivalError::Undecided("the client lost a reply".into()));
         };
         if !answers.iter().any(has_value) {
-            return Ok(MemberState::Silent(info.to_string()));
+            return Ok(ServerReport::unanswered(MemberState::Silent(info.to_string())));
         }
-        run_id.clone_from(&info.run_id);
 
-        Ok(MemberState::Sentinel(parse_sentinel(info, master_answers)))
+        let state = MemberState::Sentinel(parse_sentinel(info, master_answers));
+        Ok(ServerReport { state, run_id: info.run_id.clone() })
     }
 }
 
@@ -395,7 +420,8 @@ fn is_refused_with(reply: &Reply, error_code: &str) -> bool {
     matches!(&reply.answer, Answer::Refused(error) if error.starts_with(error_code))
 }
 
-/// Builds a member from the status of its pod. The caller sets `state` and `run_id`.
+/// Builds a member from the status of its pod. `state` and `run_id` keep their defaults, because
+/// only the server itself can tell them.
 fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
     let id = &server.role.id;
     let container = ContainerStatus::for_container(&pod.json, &id.name);
@@ -414,10 +440,11 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
         blocked_sidecars.iter().copied().min_by_key(|name| server.lacks_image_of(name));
 
     let is_pod_ready = pod.condition("Ready").is_some_and(|ready| ready.status == "True");
+    // If an exporter's image is missing, the pod never becomes ready, but its Redis can be tested.
     let only_sidecars_are_unready =
         !unready_containers.is_empty() && blocked_sidecars.len() == unready_containers.len();
     let running_for = container.running_since().and_then(|since| since.elapsed().ok());
-    let is_unhealthy = server.serves_when_unhealthy
+    let serves_although_unhealthy = server.serves_when_unhealthy
         && !container.ready
         && running_for.is_some_and(|time| time >= HEALTHCHECK_TIMEOUT);
 
@@ -433,8 +460,8 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
         node: node.unwrap_or_default(),
         ip: ip.unwrap_or_default(),
         services: server.role.services.iter().map(|service| service.key.name.clone()).collect(),
-        ready: is_pod_ready || only_sidecars_are_unready || is_unhealthy,
-        is_unhealthy,
+        ready: is_pod_ready || only_sidecars_are_unready || serves_although_unhealthy,
+        is_unhealthy: serves_although_unhealthy,
         blocked_sidecar: blocked_sidecar.map(str::to_owned),
         terminating: metadata.deletion_timestamp.is_some(),
         restarts: restarts_of_prerequisites(&pod.json, &id.name) + container.restarts,
@@ -466,6 +493,7 @@ fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<MemberState> {
     }
 
     if let Some(obstacle) = obstacle(&pod.json, &member.container) {
+        // A crash loop may end once another pod is up. Any other obstacle is permanent.
         if obstacle.is_crash_loop() {
             return Some(MemberState::Crashing(obstacle.words));
         }
@@ -494,16 +522,16 @@ fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<MemberState> {
     Some(MemberState::Silent(reason))
 }
 
-/// Returns the obstacle that keeps this container, or an init container before it, from running.
-/// The pod's other containers do not count.
+/// Returns the obstacle, such as a crash loop or a missing image, that keeps this container or an
+/// init container before it from running. The pod's other containers do not count.
 pub(crate) fn obstacle(pod: &Value, container: &str) -> Option<Obstacle> {
     let mut needed = ContainerStatus::awaited_by(pod, container)
         .chain([ContainerStatus::for_container(pod, container)]);
     // Any crash loop counts, however few restarts it has had.
     let restart_limit = 0;
     needed.find_map(|status| {
-        let needs_image = status.name == container;
-        status.obstacle(needs_image, restart_limit)
+        let missing_image_counts = status.name == container;
+        status.obstacle(missing_image_counts, restart_limit)
     })
 }
 

@@ -34,11 +34,14 @@ const OTHER_POPS: [&str; 10] = [
 #[serde(default)]
 pub(crate) struct ListeningRecord {
     pub(crate) workloads: Vec<ListeningWorkload>,
-    /// The address of a client that listened before the fault, but belongs to no watched pod.
+    /// The address of a client that listened before the fault, but belongs to no watched pod. It
+    /// may be that of a proxy, which hides the addresses of the pods.
     pub(crate) other_address: Option<String>,
-    /// Whether Redis had served a blocking pop before the fault.
+    /// Whether Redis had ever run a blocking pop before the fault, according to
+    /// `INFO commandstats`. This reveals a worker that no sample has caught.
     pub(crate) served_pops: bool,
-    /// The errors that Redis has replied to applications, by their first word.
+    /// How often Redis has replied each error to applications, by the error's first word, such as
+    /// `NOGROUP`.
     pub(crate) errors: BTreeMap<String, u64>,
     /// Whether the run deleted the data files of Redis.
     pub(crate) was_emptied: bool,
@@ -47,10 +50,12 @@ pub(crate) struct ListeningRecord {
 impl ListeningRecord {
     /// Returns the errors that this workload may have received. Redis does not count errors by
     /// client.
-    pub(crate) fn errors_of(&self, listener: &ListeningWorkload) -> BTreeMap<String, u64> {
+    pub(crate) fn errors_of(&self, workload: &ListeningWorkload) -> BTreeMap<String, u64> {
         let mut errors = self.errors.clone();
 
-        let only_others_read_groups = !listener.reads_consumer_group()
+        // `NOGROUP` says that a stream's consumer group is missing. If a worker reads such a group
+        // and a web server does not, the error is the worker's.
+        let only_others_read_groups = !workload.reads_consumer_group()
             && self.workloads.iter().any(ListeningWorkload::reads_consumer_group);
         if only_others_read_groups {
             errors.remove("NOGROUP");
@@ -71,7 +76,7 @@ pub(crate) struct ListeningWorkload {
     pub(crate) startup_ms: u64,
     /// How long the liveness probe takes to restart the workload.
     pub(crate) liveness_ms: u64,
-    /// Why the workload cannot be watched.
+    /// Why the workload cannot be watched at all; `None` if it can.
     pub(crate) obstacle: Option<String>,
     /// The samples before the fault. Times count from the start of the workload.
     pub(crate) before: Vec<ListeningSample>,
@@ -80,12 +85,15 @@ pub(crate) struct ListeningWorkload {
     /// The databases in which the workload asked for jobs before the fault.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) databases: BTreeSet<u64>,
-    /// A different database in which it has asked for jobs since the fault. That does not count as
-    /// listening.
+    /// A database in which the workload has asked for jobs since the fault, and which is not in
+    /// `databases`. A worker that used database 2 and reconnects to database 0 finds no jobs there,
+    /// so that does not count as listening.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) wrong_database: Option<u64>,
-    /// The latest reason why one of its containers did not run.
+    /// The latest reason why one of its containers did not run. Unlike `obstacle`, this does not
+    /// keep the workload from being watched.
     pub(crate) trouble: Option<String>,
+    /// The code with which one of its containers last exited, if any has.
     pub(crate) last_exit: Option<i32>,
     /// The latest command of each connection.
     pub(crate) commands: Vec<String>,
@@ -112,8 +120,8 @@ pub(crate) struct ListeningSample {
     #[serde(flatten)]
     pub(crate) level: ListeningLevel,
     pub(crate) connections: usize,
-    /// Seconds since a connection that is not blocked asked for a job, if that was its last
-    /// command.
+    /// Seconds since a connection last asked for a job. This covers only connections that are not
+    /// blocked and whose last command was a pop, such as those of a worker that polls with `LPOP`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) popped_s: Option<u64>,
     pub(crate) restarts: u64,
@@ -124,12 +132,16 @@ pub(crate) struct ListeningSample {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum SlowestPodState {
+    /// The pod is not in the phase `Running`.
     #[default]
     Down,
     /// A container has exited and waits for its next start.
     BackingOff,
+    /// The containers run, but the pod is not ready.
     Running,
+    /// The pod is ready, but has no connection to Redis.
     Ready,
+    /// The pod has a connection to Redis, whether it is ready or not.
     Connected,
 }
 
@@ -190,7 +202,8 @@ impl<'l> ClientListEntry<'l> {
         let ip = host.trim_matches(['[', ']']).trim_start_matches("::ffff:");
         let command = client_field(line, "cmd")?;
 
-        // `WAIT` and a paused write also have the flag `b`, so the command must be a pop.
+        // The flag `b` means that the connection is blocked. A client in `WAIT` or in a paused
+        // write has it too, so it shows a wait for a job only if the command is a pop.
         let is_pop = BLOCKING_POPS.contains(&command) || OTHER_POPS.contains(&command);
         let is_blocked = is_pop && client_field(line, "flags")?.contains('b');
         let subscriptions =

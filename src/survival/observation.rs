@@ -22,6 +22,9 @@ use std::{
 };
 
 /// The version of `observation.json`. A file without one has version 1.
+///
+/// The type holds no number. It is always written as the current version, and reading it fails if
+/// the file has a newer one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "u64", into = "u64")]
 pub(crate) struct SchemaVersion;
@@ -79,11 +82,14 @@ pub(crate) struct EventObservation {
     pub(crate) failed_job_exit: Option<i32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) early_starts: Vec<EarlyStart>,
-    /// The workloads that form the Redis Cluster, and that `docker compose up` started again on
-    /// nodes that had come back with their slots: `Deployment default/join`.
+    /// The *set-ups* that ran a second time, such as `Deployment default/join`. A set-up is a
+    /// workload that forms the Redis Cluster. `docker compose up` starts it again even if the nodes
+    /// have come back with their slots, and it may then reset them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) rerun_setups: Vec<String>,
-    /// The workloads that are not tested separately, and are not part of the tested Redis Cluster.
+    /// The workloads that should have joined the tested Redis Cluster, but have not. If the
+    /// manifests spread a Cluster over several workloads, only one is tested and the others share
+    /// its result. That result does not hold for the workloads listed here.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) outside_cluster: Vec<String>,
     pub(crate) route: ClientRoute,
@@ -111,14 +117,17 @@ pub(crate) struct EventObservation {
     pub(crate) left_out: Vec<(String, String, String)>,
     /// Why the rollout did not finish.
     pub(crate) stuck_rollout: Option<String>,
-    /// Whether the stuck rollout has stopped no old pod, so that there is nothing to recover from.
+    /// Whether all old pods still run although the rollout is stuck. There is then nothing to
+    /// recover from.
     pub(crate) old_pods_serve: bool,
-    /// The faults of the event that were not injected, because an earlier fault ended badly.
+    /// Names the faults that were not injected because an earlier fault ended badly, such as
+    /// `the second crash`.
     pub(crate) faults_left_out: Option<String>,
     /// Evidence that the machine stalled after the event began.
     pub(crate) stall: Option<String>,
-    /// Set if the run saved time by skipping the delays of probes. It is the time at which
-    /// Kubernetes would have put the new Redis behind its Service.
+    /// When Kubernetes would have put the new Redis behind its Service. This is set only if the run
+    /// saved time by skipping the delays of probes. Clients then reconnect too early, so the outage
+    /// is counted up to this time instead.
     pub(crate) skipped_until_ms: Option<u64>,
     pub(crate) upgrade: Option<Upgrade>,
     /// The measurements of an event that takes Redis to a limit, such as `memory-full`.
@@ -149,17 +158,21 @@ impl EventObservation {
         self.event.is_some_and(|event| event.traits().fills == Some(resource))
     }
 
-    /// Returns the state of the deployment when this fault began.
+    /// Returns the state of the deployment just before this fault began.
     pub(crate) fn view_before(&self, fault: &InjectedFault) -> Option<&HealthView> {
-        // A poll that begins in the millisecond of the fault may already see its effect.
+        // A poll that begins in the same millisecond as the fault may already see its effect. So
+        // such a view is used only if there is no earlier one.
         self.views
             .iter()
             .rfind(|view| view.at_ms < fault.at_ms)
             .or_else(|| self.views.iter().find(|view| view.at_ms == fault.at_ms))
     }
 
-    /// Sets the event by which lost data is judged. If an earlier event is set that the data of
-    /// some shard is not guaranteed to survive, that event stays.
+    /// Sets the event by which lost data is judged, unless an earlier event already excuses a loss.
+    ///
+    /// A scenario may inject several events. Suppose that the data is on an emptyDir, and that the
+    /// pod is deleted before a container is killed. The data should survive the kill, but not the
+    /// deletion. So `pod-deleted` stays, or else the kill would be blamed for the loss.
     pub(super) fn set_event(&mut self, event: Event) {
         let earlier_may_lose_data = self.event.is_some_and(|earlier| {
             self.shards.iter().any(|shard| shard.persistence.guarantee(earlier).is_none())
@@ -213,6 +226,8 @@ impl From<ClientRoute> for String {
 
 impl From<String> for ClientRoute {
     fn from(text: String) -> Self {
+        // This reverses `Display`: it finds the route that prints as `text`. If the text names a
+        // Service, the name is its last word.
         let name = text.rsplit(' ').next().unwrap_or_default();
         let candidates = [
             Self::Service(name.into()),
@@ -232,21 +247,24 @@ impl From<String> for ClientRoute {
 #[serde(default)]
 pub(crate) struct Upgrade {
     pub(crate) refused: Vec<RefusedUpdate>,
-    /// The workloads that the change itself did not restart.
+    /// The workloads that only the test restarted. Applying the new manifests would have left their
+    /// pods running, for example because only a ConfigMap changed.
     pub(crate) restarted: Vec<String>,
-    /// The workloads in `restarted` that keep the old password, while another workload of the
-    /// deployment gets the new one.
+    /// The workloads in `restarted` that would keep the old password in a real upgrade, while
+    /// another workload of the deployment gets the new one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) with_old_password: Vec<String>,
     /// The old and the new image of Redis.
     pub(crate) images: [String; 2],
-    /// Set if the images differ, but a stand-in made the same version run for both: `Redis 7.0.15`.
+    /// The version that ran both before and after the upgrade, such as `Redis 7.0.15`. It is set
+    /// only if the images differ, but a local program ran in the place of one that could not be
+    /// pulled.
     pub(crate) one_program: Option<String>,
     /// The settings and storage of each new master.
     pub(crate) shards: Vec<ShardRecord>,
     pub(crate) rollback: Option<Rollback>,
-    /// Why a deployment tool deletes the old claim. The run keeps it, so a rollback would prove
-    /// nothing.
+    /// Why the tool that deploys the manifests would delete the old PersistentVolumeClaim during
+    /// this upgrade. The run keeps that claim, so it skips the rollback, which would prove nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) claim_deletion: Option<String>,
     /// The open logins that the old manifests did not have.
@@ -266,8 +284,8 @@ pub(crate) struct RefusedUpdate {
     /// The location in the manifests.
     pub(crate) place: Place,
     pub(crate) reason: String,
-    /// Whether the user's cluster may accept the update, because its storage classes may allow what
-    /// their stand-ins refuse.
+    /// Whether the user's cluster may accept the update after all. The test uses local storage
+    /// classes, which may refuse what the user's own classes allow.
     pub(crate) depends_on_cluster: bool,
 }
 
@@ -297,7 +315,7 @@ pub(crate) struct InjectedFault {
     pub(crate) election: Option<Election>,
     /// Whether Redis was down until the run restored the node or the pod.
     pub(crate) waits: bool,
-    /// The clients' problem, if a replica took over but they did not switch to it.
+    /// The problem that clients still had after a replica took over, if they did not switch to it.
     pub(crate) stranded: Option<HealthProblem>,
     /// Whether Redis still ran at the end of the grace period after SIGTERM.
     pub(crate) outlived_grace: bool,
@@ -307,7 +325,8 @@ pub(crate) struct InjectedFault {
     /// The pod and name of each container that ran until the end of its grace period.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) overdue: Vec<(String, String)>,
-    /// The pod of each container that a runbook's script stopped or restarted, once for each time.
+    /// The pods in which a runbook's script stopped or restarted a container. A pod is listed once
+    /// for each time that this happened.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) stops: Vec<String>,
 }
@@ -458,7 +477,8 @@ pub(crate) struct ConnectionAttempt {
     /// The setting that defines the connection, such as `REDIS_URL`.
     pub(crate) setting: String,
     pub(crate) address: String,
-    /// Whether the clients use the connection only to form the Redis Cluster.
+    /// Whether the connection belongs to a set-up, which is a workload that only forms the Redis
+    /// Cluster.
     #[serde(skip)]
     pub(crate) is_of_setup: bool,
     pub(crate) after_event: bool,
@@ -478,12 +498,17 @@ pub(crate) enum ConnectionOutcome {
     NotTried,
     /// The manifests show that the connection fails, so it was not tried.
     Faulty,
+    /// The host name has no address.
     Unresolved,
+    /// Redis gave no answer, or was still loading its data.
     Unreachable,
+    /// Redis asked for a password, or rejected the one that was sent.
     LoginRefused,
     /// The client sends a password to a Redis that has none.
     NeedlessPassword,
+    /// A replica answered the write with `READONLY`.
     ReadOnly,
+    /// The attempt failed with any other error.
     Refused,
 }
 
@@ -518,7 +543,9 @@ impl ContainerLog {
 
     /// Whether a shell reported a missing program.
     pub(crate) fn lacks_program(&self) -> bool {
-        // After a stray line break, a shell takes an address or an option for a command.
+        // If a script's command is broken over two lines without a `\`, the shell runs the second
+        // line by itself and reports `redis-1:6379: not found`. Such an address, or an option, is
+        // no missing program.
         let is_program = |name: &str| !name.contains(':') && !name.starts_with('-');
         self.lines.iter().filter_map(|line| missing_command(line)).any(is_program)
     }

@@ -44,7 +44,7 @@ pub(crate) struct PersistenceSetup {
     /// without node affinity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_volume: Option<String>,
-    /// The directory's path within its volume.
+    /// The directory's path within its volume. Empty if the directory is on no volume.
     pub(crate) within: String,
     /// Whether a Compose service has a volume that is meant for its data, but mounts it at another
     /// path than the data directory.
@@ -114,13 +114,16 @@ impl PersistenceSetup {
 
     /// Returns why the data directory should survive the event; `None` if it need not.
     fn storage_guarantee(&self, event: Event) -> Option<&'static str> {
-        // The upgrade that moves the data directory to its claim cannot keep the data.
+        // A claim shows that the data is meant to last, even if it is mounted at the wrong path,
+        // such as `/storage` while Redis writes to `/data`. An upgrade is the exception: the one
+        // that corrects the path cannot keep the data, and must not be blamed for that.
         if self.storage == StorageKind::BesideClaim && event.changes_manifests() {
             return None;
         }
         if matches!(self.storage, StorageKind::Claim | StorageKind::BesideClaim) {
             return Some("a claim is mounted");
         }
+        // The same holds for a Compose volume at the wrong path.
         if self.has_misplaced_volume && !event.changes_manifests() {
             return Some("a volume is mounted");
         }
@@ -128,11 +131,13 @@ impl PersistenceSetup {
         if self.storage == StorageKind::Container {
             return None;
         }
-        // This volume stands for the own files of a Compose container. A restart keeps those files,
-        // but a new container lacks them.
+        // A Compose container keeps its own files when it restarts, which a Kubernetes container
+        // does not. The volume `CONTAINER_LAYER` imitates that. A graceful event, such as
+        // `up --force-recreate`, creates a new container, which lacks those files.
         if self.volume.as_deref() == Some(CONTAINER_LAYER) && event.spec().graceful {
             return None;
         }
+        // Any other volume, such as an emptyDir, is relied on only while the pod stays.
         let keeps_pod_volumes = event.spec().destroys == Destroys::Container;
         keeps_pod_volumes.then_some("a volume of the pod holds the data")
     }

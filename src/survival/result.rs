@@ -59,7 +59,7 @@ pub struct InFlight {
     pub allowed_by: Option<String>,
 }
 
-/// The loss of one master.
+/// The outcome of one fault that took a master away.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -107,6 +107,7 @@ pub(crate) struct EventVerdict {
     /// The longest time for which a fault kept clients from writing. `None` if that is not known
     /// for every fault.
     pub(crate) down_ms: Option<u64>,
+    /// The counts of the writes that clients made during the event.
     pub(crate) in_flight: Option<InFlight>,
     pub(crate) failovers: Vec<Failover>,
     /// Whether the deployment was healthy at the end. `None` if that was not checked.
@@ -127,7 +128,8 @@ pub(crate) struct Symptom {
     pub(crate) text: String,
 }
 
-/// The kinds of symptoms. Each `usize` is an index into the matching list of the observation.
+/// The kinds of symptoms. Each `usize` is an index into a list of the observation: `shard` into
+/// `shards`, `fault` into `faults`, and the others as their comments say.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum SymptomKind {
     /// The deployment had this problem before any fault.
@@ -148,8 +150,9 @@ pub(crate) enum SymptomKind {
     NotPromoted {
         fault: usize,
     },
-    /// A replica was promoted, but the Sentinel of `pod` counts so many dead Sentinels that it
-    /// could not have won the vote.
+    /// A replica was promoted, but the Sentinel of `pod` could not have led that failover. A
+    /// Sentinel needs the votes of most of the Sentinels that it has ever known, and too many of
+    /// those are dead.
     NoMajority {
         fault: usize,
         pod: String,
@@ -157,12 +160,12 @@ pub(crate) enum SymptomKind {
     /// A Sentinel's count of the replicas or of the other Sentinels is wrong. Only a scenario step
     /// checks this.
     Miscounts,
-    /// A Service leads writers to replicas.
+    /// A Service leads writers to replicas. `sample` is an index into `services`.
     ReadOnlyService {
         sample: usize,
     },
     StuckRollout,
-    /// The API server refused an update.
+    /// The API server refused an update. `update` is an index into `upgrade.refused`.
     Refused {
         update: usize,
     },
@@ -171,20 +174,23 @@ pub(crate) enum SymptomKind {
     SameStandIn,
     /// An upgrade kept the data, and its rollback does not.
     RollbackFails,
-    /// A limit of the manifests is too tight for the data that they allow.
+    /// A limit in the manifests is too tight for a full data set. For example, `maxmemory` allows
+    /// more data than the claim can hold.
     Limit(CapacityLimit),
     /// The manifests did not form the Redis Cluster, so the run had to.
     ClusterNotFormed,
-    /// A node that the result was meant to cover is not in the Redis Cluster.
+    /// A workload that should be a node of the Redis Cluster has not joined it, so the result does
+    /// not cover it. `node` is an index into `outside_cluster`.
     OutsideCluster {
         node: usize,
     },
     /// A workload failed when it started together with Redis, so the run started it again
-    /// afterwards.
+    /// afterwards. `start` is an index into `early_starts`.
     StartedEarly {
         start: usize,
     },
-    /// A container of the deployment did not run, because its image is not available.
+    /// A container of the deployment did not run, because its image is not available. `part` is an
+    /// index into `left_out`.
     LeftOut {
         part: usize,
     },

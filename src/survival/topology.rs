@@ -29,11 +29,14 @@ pub(crate) struct HealthExpectations {
 }
 
 impl HealthExpectations {
-    /// Whether the manifests put another replica between `replica` and `master`, and that chain
-    /// still exists. Sentinels discover only the master's direct replicas.
+    /// Whether `replica` follows another replica, as the manifests intend: C follows B, which
+    /// follows the master A. Sentinels discover only the master's direct replicas, so it is no
+    /// problem that they miss C.
     fn is_chained(&self, replica: &Member, master: &Member) -> bool {
         let followed_host =
             replica.redis().and_then(|redis| redis.follows.as_deref()).unwrap_or_default();
+        // `follows` is the host that the replica copies from. If that is the master, the chain no
+        // longer exists, whatever the manifests say.
         if master.is_reached_by(followed_host) {
             return false;
         }
@@ -94,14 +97,15 @@ impl MonitoredMaster {
         self.reachable_sentinels.len() as u64 + 1 >= self.votes_needed()
     }
 
-    /// Whether the replica has a known run id that this Sentinel does not reach.
+    /// Whether this Sentinel fails to reach the replica. Sentinels list replicas by their `run_id`,
+    /// so the answer is `false` if the replica's is unknown.
     fn misses_replica(&self, replica: &Member) -> bool {
         replica.run_id.as_ref().is_some_and(|id| !self.reachable_replicas.contains(id))
     }
 }
 
-/// Returns the time that this many attempts at an election may take. A Sentinel tries again after
-/// twice `failover-timeout`.
+/// Returns the time that this many attempts at an election may take. A Sentinel first tries after
+/// `down-after-milliseconds`, and then again each time that twice `failover-timeout` has passed.
 pub(crate) fn election_ms(down_after_ms: u64, failover_timeout_ms: u64, attempts: u64) -> u64 {
     down_after_ms + 2 * failover_timeout_ms * (attempts - 1)
 }
@@ -179,7 +183,9 @@ impl HealthView {
             || self.votes(master) > self.sentinels().count() / 2
     }
 
-    /// Whether the same readiness probe passes on the master and on none of its replicas.
+    /// Whether the master is ready while all its replicas are unready, although they are linked to
+    /// it and belong to the same workload. This shows a readiness probe that is meant to pass on
+    /// masters only.
     pub(super) fn has_only_master_ready(&self) -> bool {
         let Some(master) = self.master(None) else { return false };
         if !master.ready || self.replicas().next().is_none() {
@@ -205,6 +211,7 @@ impl HealthView {
     }
 
     fn can_complete_failover(&self, monitor: &MonitoredMaster) -> bool {
+        // `o_down` means that a quorum of Sentinels agrees that the master is down.
         let is_failing_over =
             monitor.flags.contains("o_down") || monitor.flags.contains("failover_in_progress");
         is_failing_over
@@ -228,7 +235,8 @@ impl HealthView {
             self.members.iter().filter_map(|member| self.pod_problem(member, expected)).collect();
         problems.extend(self.missing_pods(expected));
 
-        if self.redis().next().is_some() {
+        let any_redis_answers = self.redis().next().is_some();
+        if any_redis_answers {
             problems.extend(self.write_refusals());
             problems.extend(self.master_count_problem(expected));
             for (member, redis) in self.redis() {
@@ -321,12 +329,16 @@ impl HealthView {
             self.masters().map(|(member, _)| member.pod.as_str()).collect();
         let monitored_names: BTreeSet<&String> =
             self.monitors().map(|(_, monitor)| &monitor.name).collect();
-        let (actual, wanted) = match self.topology() {
+        // `actual` and `wanted` count slots in a Redis Cluster, and masters otherwise.
+        let topology = self.topology();
+        let (actual, wanted) = match topology {
             RedisTopology::Cluster => {
                 let slots: usize = self.masters().map(|(_, redis)| redis.slot_count()).sum();
                 (slots, SLOTS)
             }
+            // Each name that the Sentinels monitor should have one master.
             RedisTopology::Sentinel => (master_pods.len(), monitored_names.len().max(1)),
+            // Until the expected number is known, any number but 0 is accepted.
             _ => (master_pods.len(), expected.masters.unwrap_or(master_pods.len()).max(1)),
         };
         if actual == wanted {
@@ -334,14 +346,17 @@ impl HealthView {
         }
 
         if actual < wanted {
-            let text = if wanted == SLOTS {
+            let text = if topology == RedisTopology::Cluster {
                 format!("{} slots have no master", wanted - actual)
             } else {
                 format!("a master is missing: {self}")
             };
-            return Some(HealthProblem::new(ProblemKind::NoMaster, &Member::default(), text));
+            // No pod is to blame, so the problem's pod and workload stay empty.
+            let no_member = Member::default();
+            return Some(HealthProblem::new(ProblemKind::NoMaster, &no_member, text));
         }
 
+        // Blame a master other than the one that ranks highest.
         let (extra_master, _) =
             self.masters().find(|(member, _)| Some(*member) != self.master(None))?;
         let text = format!("there are {} masters: {}", master_pods.len(), master_pods.join(", "));
@@ -382,26 +397,30 @@ impl HealthView {
             return Some(format!("{} does not know {} as a cluster node", member.pod, other.pod));
         };
 
-        if listed.is_up() {
-            // A replica that keeps trying to sync is late with its cluster gossip. The failing sync
-            // is the real problem, and is reported as such.
-            if self.is_unsynced_replica(redis) || self.is_unsynced_replica(other_redis) {
-                return None;
-            }
-
-            let is_outdated = listed.epoch != actual.epoch || listed.slots != actual.slots;
-            if is_outdated && !actual.slots.is_empty() {
-                return Some(format!(
-                    "{} has outdated slots or an outdated epoch of {}",
-                    member.pod, other.pod
-                ));
-            }
-
-            if listed.is_replica() == actual.is_replica() {
-                return None;
-            }
+        let describe_entry =
+            || format!("{} lists {} at {} as {}", member.pod, other.pod, listed.ip, listed.flags);
+        if !listed.is_up() {
+            return Some(describe_entry());
         }
-        Some(format!("{} lists {} at {} as {}", member.pod, other.pod, listed.ip, listed.flags))
+
+        // Cluster nodes learn about each other through gossip messages, and a replica that keeps
+        // trying to sync is late with those. Its failing sync is the real problem. `link_problem`
+        // reports that, so the outdated entry is ignored here.
+        if self.is_unsynced_replica(redis) || self.is_unsynced_replica(other_redis) {
+            return None;
+        }
+
+        let is_outdated = listed.epoch != actual.epoch || listed.slots != actual.slots;
+        let other_owns_slots = !actual.slots.is_empty();
+        if is_outdated && other_owns_slots {
+            return Some(format!(
+                "{} has outdated slots or an outdated epoch of {}",
+                member.pod, other.pod
+            ));
+        }
+
+        let has_wrong_role = listed.is_replica() != actual.is_replica();
+        has_wrong_role.then(describe_entry)
     }
 
     fn is_unsynced_replica(&self, redis: &RedisStatus) -> bool {
@@ -434,6 +453,7 @@ impl HealthView {
         monitor: &MonitoredMaster,
         expected: &HealthExpectations,
     ) -> Option<HealthProblem> {
+        // A Sentinel that doubts the master adds flags, as in `s_down,master`.
         let healthy_master = self
             .masters()
             .find(|(master, _)| monitor.points_to(master) && monitor.flags == "master");

@@ -33,9 +33,10 @@ pub(crate) struct HealthView {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Member {
-    /// `StatefulSet shop/redis`.
+    /// The workload that owns the pod, such as `StatefulSet shop/redis`.
     pub(crate) workload: String,
     pub(crate) pod: String,
+    /// The uid of the pod. A pod that replaces it can have the same name, but has another uid.
     pub(crate) uid: String,
     pub(crate) container: String,
     pub(crate) is_sentinel: bool,
@@ -45,25 +46,26 @@ pub(crate) struct Member {
     /// names counts as a Service: its name, its `container_name` and its aliases.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) services: Vec<String>,
-    /// Whether the pod is ready, or would be without its blocked sidecar.
+    /// Whether the pod is ready. It also counts as ready if only a sidecar, such as a metrics
+    /// exporter, keeps it from being ready.
     pub(crate) ready: bool,
     /// Whether the healthcheck of a Compose container fails. The member still counts as ready,
     /// because Docker keeps sending clients to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unhealthy: bool,
-    /// Another container of the pod that cannot start. If there are several, a crashing container
-    /// is preferred to one without an image.
+    /// The name of another container of the pod that cannot start. If there are several, this names
+    /// one that crashes rather than one whose image is missing.
     pub(crate) blocked_sidecar: Option<String>,
-    /// Whether an operator's Service for the master selects the pod; `None` if clients use no such
-    /// Service.
+    /// Whether the master Service selects this pod. That is the Service through which a Kubernetes
+    /// operator sends clients to the current master. `None` if clients use no such Service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) is_selected: Option<bool>,
     pub(crate) terminating: bool,
-    /// Restarts of the container and of the pod's init containers.
+    /// The total number of restarts of this container and of the pod's init containers.
     pub(crate) restarts: u64,
     /// Reason and exit code of the container's last run: `OOMKilled`, 137.
     pub(crate) last_exit: Option<(String, i32)>,
-    /// Each container of its pod that has restarted.
+    /// The details of each container of the pod that has restarted, including sidecars.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) restarted: Vec<Restarted>,
     /// The id of the server process, which changes at each restart. `None` if it is not known.
@@ -112,6 +114,7 @@ impl Default for MemberState {
 pub(crate) struct RedisStatus {
     /// The host of its master; `None` for a master.
     pub(crate) follows: Option<String>,
+    /// Whether a replica is connected to its master (`master_link_status`).
     pub(crate) link_up: bool,
     /// Seconds since a replica last heard from its master.
     pub(crate) idle_s: u64,
@@ -119,6 +122,7 @@ pub(crate) struct RedisStatus {
     pub(crate) never_promoted: bool,
     /// A master and the replicas that are in sync with it share this id.
     pub(crate) replication_id: String,
+    /// The position in the replication stream (`master_repl_offset`).
     pub(crate) offset: u64,
     /// Keys in database 0.
     pub(crate) keys: u64,
@@ -135,7 +139,7 @@ pub(crate) struct RedisStatus {
 pub(crate) struct ClusterNode {
     pub(crate) id: String,
     pub(crate) ip: String,
-    /// `myself,master`, `master,fail?`.
+    /// The node's flags, such as `myself,master` or `master,fail?`.
     pub(crate) flags: String,
     /// The config epoch. The line of a replica shows the epoch of its master.
     pub(crate) epoch: u64,
@@ -147,6 +151,7 @@ pub(crate) struct ClusterNode {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SentinelStatus {
+    /// Whether the Sentinel is in TILT mode, in which it distrusts its clock and takes no action.
     pub(crate) tilt: bool,
     /// The Sentinel's report on each master that it monitors.
     pub(crate) monitors: Vec<MonitoredMaster>,
@@ -159,7 +164,7 @@ pub(crate) struct MonitoredMaster {
     pub(crate) name: String,
     pub(crate) host: String,
     pub(crate) run_id: String,
-    /// `master`, or `s_down,o_down,master`.
+    /// The flags, such as `master`, or `s_down,o_down,master` for a master that is down.
     pub(crate) flags: String,
     pub(crate) quorum: u64,
     pub(crate) epoch: u64,
@@ -183,8 +188,8 @@ pub(crate) struct MonitoredMaster {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HealthProblem {
     pub(crate) kind: ProblemKind,
-    /// With `pod` and `container`, this names the affected member. Each is empty where it does not
-    /// apply.
+    /// `workload`, `pod` and `container` name the affected member. Each is empty if the problem
+    /// concerns no particular one, as `pod` is for a missing pod.
     pub(crate) workload: String,
     pub(crate) pod: String,
     pub(crate) container: String,
@@ -216,7 +221,7 @@ pub(crate) enum ProblemKind {
     /// A Sentinel does not reach all replicas or all other Sentinels.
     SentinelWithoutPeers,
     SentinelTilt,
-    /// Redis is healthy, but clients cannot write through `EventObservation::route`.
+    /// Redis is healthy, but clients cannot write through the address that they use.
     ClientsFail,
 }
 
@@ -230,7 +235,9 @@ impl HealthView {
     /// slots.
     pub(crate) fn masters(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
         self.redis().filter(|(_, redis)| {
-            redis.follows.is_none() && redis.myself().is_none_or(|node| !node.slots.is_empty())
+            let is_standalone_or_has_slots =
+                redis.myself().is_none_or(|node| !node.slots.is_empty());
+            redis.follows.is_none() && is_standalone_or_has_slots
         })
     }
 
@@ -248,10 +255,7 @@ impl HealthView {
         }
 
         let selects_no_master = self.masters().all(|(member, _)| member.is_selected == Some(false));
-        if !selects_no_master {
-            return None;
-        }
-        self.masters().next().map(|(master, _)| master)
+        if selects_no_master { self.masters().next().map(|(master, _)| master) } else { None }
     }
 
     /// Returns each Sentinel that answers.
@@ -278,8 +282,8 @@ impl HealthView {
 impl Member {
     /// Whether the pod is not ready, and one of its containers has restarted.
     ///
-    /// A crash-looping sidecar runs for a moment after each restart, and `blocked_sidecar` misses
-    /// it then.
+    /// This also finds a crash-looping sidecar in the moment after a restart. The sidecar runs
+    /// then, so `blocked_sidecar` does not name it.
     pub(crate) fn is_unready_after_restart(&self) -> bool {
         !self.ready && !self.restarted.is_empty()
     }
@@ -350,9 +354,11 @@ impl MonitoredMaster {
         matches!(self.host.as_str(), "127.0.0.1" | "localhost" | "::1")
     }
 
-    /// Returns the number of votes that this Sentinel needs to lead a failover.
+    /// Returns the number of votes that this Sentinel needs to lead a failover: the quorum, but at
+    /// least a majority of all Sentinels that it knows, itself included.
     pub(crate) fn votes_needed(&self) -> u64 {
-        self.quorum.max(self.other_sentinels.div_ceil(2) + 1)
+        let majority = self.other_sentinels.div_ceil(2) + 1;
+        self.quorum.max(majority)
     }
 }
 

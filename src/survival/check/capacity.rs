@@ -17,12 +17,14 @@ use crate::survival::{
     wordings::Logged,
 };
 
-/// Whether `needed` exceeds `allowed` even on a machine that is 1.5 times as fast.
-fn clearly_exceeds(needed: u64, allowed: u64) -> bool {
-    needed.saturating_mul(2) >= allowed.saturating_mul(3)
+/// Whether `longer_ms` is at least 1.5 times `shorter_ms`. A smaller difference could vanish on a
+/// faster or slower machine.
+fn clearly_exceeds(longer_ms: u64, shorter_ms: u64) -> bool {
+    longer_ms.saturating_mul(2) >= shorter_ms.saturating_mul(3)
 }
 
-/// Whether the last run of any Redis container ended with `OOMKilled`.
+/// Whether the last run of any Redis container ended with `OOMKilled`. The `view` is the result of
+/// polling all Redis and Sentinel containers once.
 fn shows_oom_kill(view: &HealthView) -> bool {
     view.members
         .iter()
@@ -32,7 +34,8 @@ fn shows_oom_kill(view: &HealthView) -> bool {
 }
 
 impl EventObservation {
-    /// Returns a line with this meaning from any log.
+    /// Returns a line from any container's log that reports this fact, such as that the final save
+    /// began.
     pub(crate) fn logged(&self, meaning: Logged) -> Option<&str> {
         self.logs.iter().find_map(|log| log.find(meaning))
     }
@@ -55,7 +58,8 @@ impl EventObservation {
     }
 
     /// Returns the Redis setting that makes any loss of data acceptable in this event, if there is
-    /// one.
+    /// one. An example is `maxmemory-policy allkeys-lru`, when Redis evicted keys because it was
+    /// full.
     pub(super) fn setting_that_drops_data(&self) -> Option<String> {
         let capacity = self.capacity.as_ref()?;
         let config = &self.shards.first()?.config;
@@ -65,6 +69,8 @@ impl EventObservation {
             return Some(config_line("maxmemory-policy", policy));
         }
 
+        // Only `appendfsync always` promises that an acknowledged write is on disk. With any other
+        // value, a Redis that exits on a full volume may lose writes.
         let fsync = config.get("appendfsync").map_or("everysec", String::as_str);
         let fsync_line = config_line("appendfsync", fsync);
         if self.ended_on_full_volume() && fsync_line != "appendfsync always" {
@@ -96,7 +102,8 @@ impl EventVerdict {
         self.report(SymptomKind::Limit(limit), severity, text);
     }
 
-    /// Turns the errors of the selected kinds into "untested".
+    /// Lowers the errors of the selected kinds to `Severity::Untested`. Warnings rank lower still,
+    /// and stay as they are.
     fn downgrade_to_untested(&mut self, is_selected: impl Fn(&SymptomKind) -> bool) {
         for symptom in &mut self.symptoms {
             if is_selected(&symptom.kind) {
@@ -105,6 +112,8 @@ impl EventVerdict {
         }
     }
 
+    /// Reports an out-of-memory kill, a failed save, or a kill that a sample predicts. Gives no
+    /// verdict if Redis exited for a reason that the event does not explain.
     fn check_memory(&mut self, observation: &EventObservation, capacity: &Capacity) {
         if observation.is_oom_killed() {
             let text = format!(
@@ -123,9 +132,14 @@ impl EventVerdict {
         }
 
         let filled_memory = observation.filled(FilledResource::Memory);
-        let is_exit_explained = !capacity.probes.is_empty() || observation.ended_on_full_volume();
+        // An event that fills the disk or the data set may end Redis through a full volume or a
+        // failing probe, and other checks judge that. In `memory-full`, the only expected exit is
+        // the out-of-memory kill, which is handled above.
+        let were_probes_run = !capacity.probes.is_empty();
+        let is_exit_expected =
+            !filled_memory && (were_probes_run || observation.ended_on_full_volume());
         if let Some((reason, code)) = &capacity.exit
-            && (filled_memory || !is_exit_explained)
+            && !is_exit_expected
         {
             self.undecided = Some(format!(
                 "Redis ended at another limit than its memory: {reason}, exit code {code}"
@@ -133,7 +147,8 @@ impl EventVerdict {
             return;
         }
 
-        if filled_memory && capacity.predicted_for_bytes.is_some() {
+        let loaded_only_sample = capacity.predicted_for_bytes.is_some();
+        if filled_memory && loaded_only_sample {
             self.check_predicted_peak(capacity);
         }
     }
@@ -158,6 +173,7 @@ impl EventVerdict {
     /// Reports a claim that is too small for the data, and a liveness probe that fails on a full
     /// volume.
     fn check_volume(&mut self, observation: &EventObservation, capacity: &Capacity) {
+        // `disk-full` records the size of the claim, but a peak usage only if the data fitted.
         let data_fits = capacity.peak_disk_bytes.is_some();
         if !data_fits && let Some(claim_bytes) = capacity.claim_bytes {
             let text = format!(
@@ -178,9 +194,11 @@ impl EventVerdict {
 
     /// Checks that the snapshot at shutdown fits into the grace period.
     fn check_final_save(&mut self, observation: &EventObservation, capacity: &Capacity) {
-        // The append-only file has all writes, even if the snapshot is cut short.
+        // The snapshot matters only if its storage outlives the pod, and Redis has no append-only
+        // file. That file has all writes, even if the snapshot is cut short.
         let depends_on_snapshot = observation.shards.first().is_some_and(|shard| {
-            !shard.persistence.append_only && shard.persistence.source.is_some()
+            let storage_outlives_pod = shard.persistence.source.is_some();
+            storage_outlives_pod && !shard.persistence.append_only
         });
         if !depends_on_snapshot {
             return;
@@ -188,12 +206,14 @@ impl EventVerdict {
         let Some(cpu_ms) = capacity.save_cpu_ms else { return };
         let Some(grace_ms) = capacity.grace_ms else { return };
 
-        let was_killed = observation.faults.iter().any(|fault| fault.outlived_grace)
+        let was_killed_while_saving = observation.faults.iter().any(|fault| fault.outlived_grace)
             && observation.logged(Logged::FinalSave).is_some();
         let is_clearly_too_slow = clearly_exceeds(cpu_ms, grace_ms);
         let clearly_fits = clearly_exceeds(grace_ms, cpu_ms);
 
-        if was_killed || !clearly_fits {
+        if was_killed_while_saving || !clearly_fits {
+            // Only a prediction is an error here. If the full data set was loaded, a save that was
+            // cut short shows as lost writes, which are reported separately.
             let has_no_replica = observation.before.view.replicas().next().is_none();
             let is_predicted = capacity.predicted_for_bytes.is_some();
             let severity = error_or_warning(is_clearly_too_slow && has_no_replica && is_predicted);
@@ -206,8 +226,8 @@ impl EventVerdict {
             self.report_limit(CapacityLimit::GracePeriod, severity, text);
         }
 
-        // A faster machine might have finished the save.
-        if was_killed && !is_clearly_too_slow {
+        // A faster machine might have finished the save, so the lost writes prove nothing.
+        if was_killed_while_saving && !is_clearly_too_slow {
             self.downgrade_to_untested(SymptomKind::is_loss);
         }
     }
@@ -233,16 +253,17 @@ impl EventVerdict {
         let cpu_ms = capacity.load_cpu_ms.unwrap_or(0);
 
         let kill_message = format!("failed {} probe", probe.kind);
-        let was_killed =
+        let was_killed_by_probe =
             observation.warnings.iter().any(|warning| warning.message.contains(&kill_message));
         let is_clearly_too_slow = clearly_exceeds(cpu_ms, probe.allows_ms);
         let clearly_fits = clearly_exceeds(probe.allows_ms, cpu_ms);
 
-        if was_killed || !clearly_fits {
-            let is_kill_predicted = capacity.predicted_for_bytes.is_some()
-                && is_clearly_too_slow
-                && probe.passes == Some(false);
-            let severity = error_or_warning(was_killed || is_kill_predicted);
+        if was_killed_by_probe || !clearly_fits {
+            let loaded_only_sample = capacity.predicted_for_bytes.is_some();
+            let fails_while_loading = probe.passes == Some(false);
+            let is_kill_predicted =
+                loaded_only_sample && is_clearly_too_slow && fails_while_loading;
+            let severity = error_or_warning(was_killed_by_probe || is_kill_predicted);
             let text = format!(
                 "loading {} takes {} of CPU time, and the {} probe allows {}",
                 format_size(capacity.full_data_set_bytes()),
@@ -253,8 +274,9 @@ impl EventVerdict {
             self.report_limit(CapacityLimit::LoadingTime, severity, text);
         }
 
-        // A faster machine might have finished loading.
-        if was_killed && !is_clearly_too_slow {
+        // A faster machine might have finished loading, so the kill and the failed recovery prove
+        // nothing.
+        if was_killed_by_probe && !is_clearly_too_slow {
             self.downgrade_to_untested(|kind| {
                 matches!(
                     kind,
@@ -264,7 +286,8 @@ impl EventVerdict {
         }
     }
 
-    /// Counts the writes made during the event towards the totals and the fate of every pod.
+    /// Adds the writes made during the event to the totals. If any of them is lost, the outcome
+    /// (`Fate`) of every pod becomes `Loses`, unless it is worse already.
     fn add_in_flight_writes(&mut self) {
         let Some(in_flight) = &self.in_flight else { return };
         self.acknowledged += in_flight.acknowledged;

@@ -30,6 +30,7 @@ pub(crate) const MACHINE_STALLED: &str = "the machine stalled";
 
 /// Returns the verdict on an observation.
 pub(crate) fn check(observation: &EventObservation) -> EventVerdict {
+    // Each `check_*` method adds its symptoms and counts to this verdict.
     let mut verdict = EventVerdict {
         fate: Fate::NotTried,
         pods: BTreeMap::new(),
@@ -54,14 +55,16 @@ pub(crate) fn check(observation: &EventObservation) -> EventVerdict {
 
     if let Some(after) = &observation.after {
         match observation.event {
+            // The event could not happen to this deployment, so there is no effect to judge.
             Some(_) if observation.skipped.is_some() => {}
             Some(event) => verdict.check_event(observation, event, after),
-            // The fault came from a runbook's script or the like. Without an event, nothing says
-            // which writes must survive, so only the recovery is checked.
+            // The fault was not one of our events: for example, a user's script stopped Redis. Only
+            // an event says which writes must survive, so only the recovery is checked.
             None => verdict.check_recovery(observation, after, &after.problems),
         }
     }
     verdict.check_rollout(observation);
+    // This reads `lost` and `recovered`, which `check_event` has set.
     if let Some(upgrade) = &observation.upgrade {
         verdict.check_upgrade(upgrade);
     }
@@ -84,7 +87,8 @@ impl SymptomKind {
     pub(crate) fn depends_on_time(&self) -> bool {
         match self {
             Self::Unhealthy(problem) | Self::NotRecovered(problem) => {
-                // The kinds before `NotReady` are about pods that cannot start at all.
+                // The kinds are ordered. Those before `NotReady`, such as a crash or a missing pod,
+                // would occur on a fast machine too.
                 problem.kind >= ProblemKind::NotReady
             }
             Self::LostInFlight { .. } | Self::NotPromoted { .. } => true,
@@ -125,6 +129,7 @@ impl EventVerdict {
         if problem.kind.is_pod_problem() && is_down {
             self.worsen_fate(&problem.pod, Fate::NeverStarts);
         } else if problem.kind == ProblemKind::MissingPod && never_had_pods {
+            // There is no pod to list the fate under, so the workload's name takes its place.
             self.worsen_fate(&observation.workload, Fate::NeverStarts);
         }
     }
@@ -142,6 +147,9 @@ impl EventVerdict {
             self.report(SymptomKind::Unhealthy(problem.clone()), Severity::Error, problem.text);
         }
 
+        // These workloads failed when they started together with Redis, and worked when they
+        // started after it. That is an error if one file or chart has both, because the user cannot
+        // then apply the workload later.
         for (index, early_start) in observation.early_starts.iter().enumerate() {
             let severity = error_or_warning(early_start.is_applied_with_redis);
             let text = format!("{} failed at its first start", early_start.workload);
@@ -160,7 +168,8 @@ impl EventVerdict {
             );
         }
 
-        // An unhealthy Redis Cluster already has a finding that says why.
+        // If the Redis Cluster is unhealthy, `check_startup` has already reported why. Listing the
+        // workloads that did not join it would only repeat that.
         if !observation.before.problems.is_empty() {
             return;
         }
@@ -191,6 +200,7 @@ impl EventVerdict {
                 "{} of {} connections to Service {} get READONLY",
                 service.read_only, service.connections, service.service
             );
+            // `application` is a workload that has no other address to write to.
             let severity = error_or_warning(service.application.is_some());
             self.report(SymptomKind::ReadOnlyService { sample: index }, severity, text);
         }
@@ -204,6 +214,8 @@ impl EventVerdict {
         problems.extend(observation.problems_from_upgrade(after));
         self.check_recovery(observation, after, &problems);
 
+        // The order matters: this reads `recovered`, which `check_recovery` has set, and
+        // `check_capacity` builds on the results of both checks of the writes.
         self.check_earlier_writes(observation, event);
         self.check_in_flight_writes(observation, event);
         if let Some(capacity) = &observation.capacity {
@@ -211,6 +223,7 @@ impl EventVerdict {
         }
 
         let fault_count = observation.faults.len();
+        // If the length of one outage is unknown, so is the longest, and this is `None`.
         let outages: Option<Vec<u64>> =
             (0..fault_count).map(|index| observation.down_ms(index)).collect();
         self.down_ms = outages.and_then(|outages| outages.into_iter().max());
@@ -223,8 +236,10 @@ impl EventVerdict {
         for (index, fault) in observation.faults.iter().enumerate() {
             let Some(election) = &fault.election else { continue };
 
-            // If a fault hit several pods because they shared a node, that was the scheduler's
-            // choice. The user's cluster may place them differently.
+            // A lost node may take the master and its only replica with it, just because the
+            // scheduler put them together. The user's cluster may place them differently, so that
+            // is only a warning. Events that need replicas, such as `failover`, choose their pods
+            // themselves.
             let is_independent_of_scheduler =
                 fault.pods.len() == 1 || event.spec().needs == EventNeeds::Replicas;
             let severity =
@@ -240,6 +255,7 @@ impl EventVerdict {
                 self.report(SymptomKind::NoMajority { fault: index, pod }, severity, text);
             }
 
+            // Clients are stranded if a replica took over, but they did not switch to it.
             if let Some(problem) = &fault.stranded {
                 let text = format!("while the old master is away, {}", problem.text);
                 self.report(SymptomKind::NotRecovered(problem.clone()), severity, text);
@@ -271,24 +287,27 @@ impl EventVerdict {
 
     /// Judges the writes that were made before the event, and sets the fate of each shard.
     fn check_earlier_writes(&mut self, observation: &EventObservation, event: Event) {
-        let had_to_wait = observation.faults.iter().any(|fault| fault.waits);
+        let was_down_until_fault_was_undone = observation.faults.iter().any(|fault| fault.waits);
 
         for (index, shard) in observation.shards.iter().enumerate() {
             if observation.is_bystander(shard) {
+                // The total began as the sum of all shards, but this one was not tested.
                 self.acknowledged -= shard.acknowledged;
                 continue;
             }
 
             let fate = match &shard.read_back {
+                // No master could be read after the event.
                 None => Fate::NeverStarts,
                 Some(read_back) if read_back.lost > 0 => {
                     let guarantee = observation.data_guarantee(shard, event);
                     self.report_loss(index, read_back, guarantee);
                     Fate::Loses
                 }
-                Some(_) if had_to_wait => Fate::Waits,
+                Some(_) if was_down_until_fault_was_undone => Fate::Waits,
                 Some(_) => Fate::Keeps,
             };
+            // A deployment that recovered did start, so here it is the reading that failed.
             if fate == Fate::NeverStarts && self.recovered == Some(true) {
                 self.undecided = Some(format!("the data of {} could not be read back", shard.pod));
             }
@@ -310,9 +329,10 @@ impl EventVerdict {
     fn check_rollout(&mut self, observation: &EventObservation) {
         let Some(reason) = &observation.stuck_rollout else { return };
 
-        // It is only a warning in an upgrade, which is judged by its data, and in a skipped event,
-        // because the user's cluster may have a node for the new pod.
-        let severity = error_or_warning(!observation.is_upgrade() && observation.skipped.is_none());
+        // An upgrade is judged by its data, not by its rollout. And if the event was skipped, the
+        // user's cluster may have a node for the new pod that this one lacks.
+        let is_excused = observation.is_upgrade() || observation.skipped.is_some();
+        let severity = error_or_warning(!is_excused);
         let text = format!("the rollout does not finish: {reason}");
         self.report(SymptomKind::StuckRollout, severity, text);
     }
@@ -326,6 +346,8 @@ impl EventVerdict {
             self.report(SymptomKind::Refused { update: index }, severity, text);
         }
 
+        // A local Redis runs in place of an image that cannot be pulled. If the same one ran for
+        // the old and the new image, the change of version was not tested.
         if let Some(version) = &upgrade.one_program {
             let [old_image, new_image] = &upgrade.images;
             let text = format!("{version} stood in for both {old_image} and {new_image}");
@@ -357,7 +379,8 @@ impl EventVerdict {
         }
 
         let tested_nothing = self.acknowledged == 0 || observation.faults.is_empty();
-        if self.fate <= Fate::Waits && tested_nothing {
+        let has_passed = matches!(self.fate, Fate::Keeps | Fate::Waits);
+        if has_passed && tested_nothing {
             self.undecided =
                 Some("nothing was written or nothing was broken, so nothing was tested".into());
         }
@@ -368,8 +391,11 @@ impl EventVerdict {
 fn startup_severity(observation: &EventObservation, problem: &HealthProblem) -> Severity {
     let before = &observation.before;
 
-    // The user's cluster may have more nodes than this one, and the image of every sidecar.
+    // Some problems may exist only in the test cluster. For example, a third replica stays pending
+    // for lack of a node, or the image of a sidecar cannot be pulled. As long as a master runs,
+    // such a problem counts as untested and not as an error.
     let lacks_nodes = before.problems.iter().any(|other| other.kind == ProblemKind::Unschedulable);
+    // A sidecar that cannot start either crashes or has no image.
     let lacks_image = before.view.members.iter().any(|member| member.blocked_sidecar.is_some())
         && observation.crashes.is_empty();
     let is_due_to_test_cluster = match problem.kind {
@@ -382,7 +408,8 @@ fn startup_severity(observation: &EventObservation, problem: &HealthProblem) -> 
     if is_due_to_test_cluster && has_master { Severity::Untested } else { Severity::Error }
 }
 
-/// Returns the severity of a Redis Cluster that the manifests did not form.
+/// Returns the severity of a Redis Cluster that the manifests did not form. It is a warning if they
+/// have no Job for that, and an error if their Job clearly failed.
 fn unformed_cluster_severity(observation: &EventObservation) -> Severity {
     let Some((_, log)) = &observation.failed_job else { return Severity::Warning };
 
@@ -398,7 +425,8 @@ fn stall_may_explain(observation: &EventObservation, symptom: &Symptom) -> bool 
         return false;
     }
 
-    // No stall makes a master refuse a password.
+    // A replica that does not sync may just be slow. But if its log shows that the master refuses
+    // its password, it would fail on any machine.
     match &symptom.kind {
         SymptomKind::Unhealthy(problem) | SymptomKind::NotRecovered(problem) => {
             !observation.is_refused_replica(problem)
@@ -437,9 +465,12 @@ impl EventObservation {
         crashed
     }
 
-    /// Returns the problems that the new manifests of an upgrade have from their start, and that
-    /// the old ones did not have. The wait for recovery misses these problems, because it takes the
-    /// state at that start as the healthy one.
+    /// Returns the problems that an upgrade introduced: a sidecar that now crashes, or one master
+    /// that became several.
+    ///
+    /// `after.problems` lacks them. The wait for recovery compares the deployment with the state in
+    /// which the new manifests started, so it takes a problem that was there from that start as
+    /// normal.
     fn problems_from_upgrade(&self, after: &SettledState) -> Vec<HealthProblem> {
         if !self.is_upgrade() {
             return Vec::new();
@@ -455,6 +486,7 @@ impl EventObservation {
             }
         }
 
+        // One problem covers all the masters. It is filed under the last of them.
         if let Some(master) = self.masters_split_by_upgrade().pop() {
             let text = format!("there are several masters: {}", after.view);
             problems.push(HealthProblem::new(ProblemKind::SeveralMasters, master, text));
@@ -488,8 +520,11 @@ impl EventObservation {
         self.topology == RedisTopology::Independent && !self.was_hit(&shard.pod) && kept_data
     }
 
-    /// Returns the pod under which the shard's fate is listed. That is the master, unless the
-    /// workload under test has only replicas: then it is one of its pods that a fault hit.
+    /// Returns the pod under which the shard's fate is listed. That is usually the shard's master.
+    ///
+    /// The master may belong to another workload, as when `redis-replicas` is under test and
+    /// follows `redis-master`. The fate is then listed under a pod of the tested workload that a
+    /// fault hit.
     fn pod_for_fate<'o>(&'o self, shard: &'o ShardRecord) -> &'o str {
         let tested_members: Vec<&Member> = self
             .before
@@ -518,6 +553,7 @@ impl EventObservation {
             return Some(guarantee);
         }
 
+        // Events such as `failover` run only on a deployment that has replicas.
         let had_copy = event.spec().needs == EventNeeds::Replicas || self.has_spared_replica(shard);
         if self.guarantees_failover() && had_copy {
             return Some("a replica had the data and could take over".to_owned());
@@ -565,8 +601,8 @@ impl EventObservation {
         self.faults[fault_index].at_ms..end_ms
     }
 
-    /// Returns the first view in which a shard had two writable masters for a while. Returns `None`
-    /// if they were still there at the end, because that is reported as a symptom.
+    /// Returns the first view in which a shard had two writable masters. Returns `None` if there
+    /// still were two at the end, because `check_recovery` reports that as a symptom.
     pub(crate) fn temporary_split_brain(&self) -> Option<&HealthView> {
         let after = self.after.as_ref()?;
         let had_replicas = self.before.view.replicas().next().is_some();
@@ -589,8 +625,11 @@ impl EventObservation {
         })
     }
 
-    /// Returns the pod of a surviving Sentinel that counts dead ones, and so needs more votes than
-    /// there are Sentinels left.
+    /// Returns the pod of a Sentinel that cannot get a majority, because it still counts Sentinels
+    /// that no longer exist.
+    ///
+    /// A Sentinel does not forget its peers. If three are deployed and two were replaced earlier,
+    /// it knows five and needs three votes. After a fault takes one more, only two are left.
     fn sentinel_without_majority(&self, fault: &InjectedFault) -> Option<String> {
         let view_before = self.view_before(fault)?;
         let view_during = &fault.election.as_ref()?.view;
@@ -606,7 +645,9 @@ impl EventObservation {
         }
 
         let (sentinel, _) = view_during.monitors().find(|(_, monitor)| {
-            monitor.other_sentinels >= deployed_count && monitor.votes_needed() > surviving_count
+            // `other_sentinels` leaves out the Sentinel itself, so it should be one less.
+            let counts_dead_peers = monitor.other_sentinels >= deployed_count;
+            counts_dead_peers && monitor.votes_needed() > surviving_count
         })?;
         Some(sentinel.pod.clone())
     }
@@ -621,13 +662,15 @@ impl EventObservation {
 
         let old_replicas: Vec<&Member> =
             before.replicas_of(old_master).map(|(replica, _)| replica).collect();
-        let successor = view_at_end
+        let replica_now_master = view_at_end
             .masters()
             .map(|(master, _)| master)
             .find(|master| old_replicas.iter().any(|replica| replica.pod == master.pod));
+        // If the run kept the old master down and waited for an election, it recorded the winner.
+        // Otherwise there was a failover only if a former replica is a master now.
         let new_master = match &fault.election {
             Some(election) => election.promoted.clone(),
-            None => Some(successor?.pod.clone()),
+            None => Some(replica_now_master?.pod.clone()),
         };
 
         let lost = self
@@ -644,7 +687,7 @@ impl EventObservation {
             down_ms: self.down_ms(fault_index),
             lost,
             two_masters: self.had_two_masters(fault_index),
-            rejoined: successor.is_some_and(|master| {
+            rejoined: replica_now_master.is_some_and(|master| {
                 view_at_end.replicas_of(master).count() >= old_replicas.len()
             }),
         })

@@ -30,12 +30,13 @@ const DEFAULT_MAX_LAG_SECONDS: u64 = 10;
 
 /// Consecutive writes that Redis acknowledged, and that were missing after the event.
 pub(super) struct LostStretch<'o> {
-    /// The index of the fault that ended the stretch.
+    /// The index of the fault that the loss is blamed on.
     pub(super) fault_index: usize,
     pub(super) writes: &'o WriteStreak,
 }
 
 impl LostStretch<'_> {
+    /// Returns the time from the first to the last lost write. A single write counts as 1 ms.
     fn duration_ms(&self) -> u64 {
         (self.writes.until_ms - self.writes.from_ms).max(1)
     }
@@ -52,10 +53,12 @@ struct Allowance {
 }
 
 impl Allowance {
+    /// Creates an allowance whose losses get a warning.
     fn avoidable(reason: &str, limit_ms: u64) -> Self {
         Self { reason: reason.into(), limit_ms, is_avoidable: true }
     }
 
+    /// Creates an allowance whose losses get no warning.
     fn accepted(reason: &str, limit_ms: u64) -> Self {
         Self { reason: reason.into(), limit_ms, is_avoidable: false }
     }
@@ -83,7 +86,9 @@ impl EventObservation {
                 continue;
             }
 
-            // The loss is blamed on the last fault that began before the stretch was over.
+            // A crash loses the writes just before it, so the fault may begin after the last lost
+            // write. The stretch therefore counts as lasting until the next streak of writes
+            // begins, and is blamed on the last fault that had begun by then.
             let end_ms = shard.writes.get(index + 1).map_or(writes.until_ms, |next| next.from_ms);
             let fault_index =
                 self.faults.iter().rposition(|fault| fault.at_ms <= end_ms).unwrap_or(0);
@@ -113,7 +118,8 @@ impl EventObservation {
         period_by_fault.into_values().map(|period| (period.end - period.start).max(1)).max()
     }
 
-    /// Whether a loss at this fault may come from two Redis servers that had the same data open.
+    /// Whether two Redis servers may have served the same shard at once during this fault. Writes
+    /// that the old one accepted in that time are missing from the new one.
     fn may_have_overlapped(&self, event: Event, fault_index: usize) -> bool {
         let spec = event.spec();
         let leaves_old_master_running = spec.destroys == Destroys::Nothing;
@@ -121,7 +127,8 @@ impl EventObservation {
             return true;
         }
 
-        // A Deployment starts the new pod while the old one is still shutting down.
+        // Unlike a StatefulSet, a Deployment starts the new pod while the old one is still shutting
+        // down gracefully. The new Redis may then load the files before the old one has saved them.
         let is_replaced_at_once =
             self.workload.starts_with("Deployment ") && spec.destroys == Destroys::Pod;
         is_replaced_at_once && spec.graceful && !self.guarantees_failover()
@@ -143,6 +150,7 @@ impl EventObservation {
         event: Event,
         may_have_overlapped: bool,
     ) -> Vec<Allowance> {
+        // The first allowance whose limit covers a loss is the one that the report names.
         let mut allowances = Vec::new();
         if let Some(setting) = self.setting_that_drops_data() {
             allowances.push(Allowance::avoidable(&setting, UNLIMITED));
@@ -177,7 +185,8 @@ impl EventObservation {
             return Some(Allowance::avoidable(&fsync_setting, limit_ms));
         }
 
-        // Replication loses writes only when a replica is promoted.
+        // A promoted replica lacks the writes that had not reached it yet. Without a promotion, the
+        // lag of replicas loses nothing.
         if self.has_promoted_replica() {
             if may_have_overlapped {
                 return Some(self.split_brain_allowance(shard, event));
@@ -188,11 +197,12 @@ impl EventObservation {
         if may_have_overlapped {
             return Some(Allowance::avoidable("the overlap of two pods", NORMAL_LAG_MS));
         }
+        // A Redis that gets SIGTERM has time to save every write.
         if event.spec().graceful {
             return None;
         }
-        // The new pod may load the data while the old Redis still takes writes. No `appendfsync`
-        // prevents that.
+        // After `kubectl delete --force`, the new pod may load the data while the old Redis still
+        // takes writes. No `appendfsync` prevents that.
         if event.traits().replacement == Some(PodReplacement::Forced) {
             return Some(Allowance::accepted("a forced deletion", NORMAL_LAG_MS));
         }
@@ -219,8 +229,11 @@ impl EventObservation {
             return Allowance::avoidable("a split brain without min-replicas-to-write", UNLIMITED);
         }
 
-        // A master that is not isolated keeps its replicas until the Sentinels take them away. The
-        // only event that destroys nothing is `master-isolated`.
+        // The old master stops taking writes once its replicas have been gone for the maximum lag.
+        // If it is cut off from them, they are gone at once. Otherwise they stay until the
+        // Sentinels take them away, which adds `DEMOTION_MS`.
+        //
+        // `master-isolated` is the only event that destroys nothing.
         let is_isolated = event.spec().destroys == Destroys::Nothing;
         let demotion_ms = if is_isolated { 0 } else { DEMOTION_MS };
         let limit_ms = max_lag_seconds * 1000 + 2 * NORMAL_LAG_MS + demotion_ms;
@@ -249,6 +262,7 @@ impl EventVerdict {
 
                 are_all_allowed &= allowed_by.is_some();
                 totals.lost += loss.writes.count;
+                // The totals show the length of the longest loss, and the reason that allows it.
                 if loss.duration_ms() > totals.lost_ms {
                     totals.lost_ms = loss.duration_ms();
                     totals.allowed_by = allowed_by;
@@ -256,6 +270,7 @@ impl EventVerdict {
             }
         }
 
+        // A reason for the longest loss must not hide a shorter one that nothing allows.
         if !are_all_allowed {
             totals.allowed_by = None;
         }
@@ -277,12 +292,13 @@ impl EventVerdict {
         let allowances = observation.allowances(shard, event, may_have_overlapped);
         let allowance = allowances.into_iter().find(|allowance| lost_ms <= allowance.limit_ms);
 
-        if allowance.as_ref().is_none_or(|allowance| allowance.is_avoidable) {
+        let is_error = allowance.is_none();
+        let is_avoidable = allowance.as_ref().is_some_and(|allowance| allowance.is_avoidable);
+        if is_error || is_avoidable {
             let message = format!(
                 "{} writes that Redis acknowledged during the event are lost ({lost_ms} ms)",
                 loss.writes.count
             );
-            let is_error = allowance.is_none();
             let severity = error_or_warning(is_error);
             let symptom =
                 SymptomKind::LostInFlight { shard: shard_index, two_masters: may_have_overlapped };

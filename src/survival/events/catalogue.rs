@@ -1,11 +1,21 @@
 //! The static description of each event: its names, its help text, which deployments it applies to
 //! and what it destroys.
 //!
-//! An event is something that the tool does to a running Redis, to see what survives. The fields
-//! are documented at [`EventSpec`] and [`EventTraits`].
+//! An event is something that the tool does to a running Redis, to see what survives. [`EventSpec`]
+//! and [`EventTraits`] document all fields. These are the less obvious ones:
 //!
-//! Some events run only when the user names them, or when the `gate` command finds that a change of
-//! the manifests affects them. The `*_settings` functions return the values that `gate` compares.
+//! - `compose_name` is the name that users of Docker Compose see. Without one, the event does not
+//!   run by default for a Compose file.
+//! - `needs` is what the event requires. `Request` means that it runs only on request.
+//! - `destroys` is the most that is lost. From least to most: `Nothing`, the `Container` with its
+//!   own files, also the volumes in the node's `Memory`, or the whole `Pod` with its `emptyDir`
+//!   volumes.
+//! - `disrupts_nodes` gives the event exclusive use of the cluster, because it stops or cordons
+//!   nodes. `hits_node` makes the cluster keep its spare nodes.
+//! - `hits_one_service` means that the event affects only one service of a Compose file.
+//! - `deciding_settings` returns the settings on which the event's result depends. The command
+//!   `gate` compares them before and after a change of the manifests. If they differ, it runs the
+//!   event even without a request.
 
 use super::{
     Destroys, EventNeeds, EventSpec, EventTraits, FilledResource, MasterFault, PodReplacement,
@@ -189,8 +199,11 @@ pub(super) const MEMORY_FULL: EventSpec = EventSpec {
 };
 
 fn memory_full_settings(manifests: &ManifestSet, redis: &Redis) -> Value {
-    // Without `maxmemory`, the result is the same at any memory limit, and a rule predicts it
-    // without running the event.
+    // Without `maxmemory`, Redis grows until it is killed, whatever its memory limit is. A static
+    // rule reports that. Returning a constant keeps `gate` from running the event for a changed
+    // limit.
+    //
+    // `maxmemory()` is `None` if only the running container knows the value.
     let is_maxmemory_known_to_be_unset = redis.maxmemory() == Some(None);
     if is_maxmemory_known_to_be_unset {
         return Value::Null;

@@ -64,12 +64,15 @@ pub(crate) struct EventSpec {
     /// The name shown to users of Docker Compose, such as `down, up`. `None` if the event does not
     /// run by default for a Compose file.
     compose_name: Option<&'static str>,
+    /// The properties that most events lack. They are kept apart so that an entry in the catalogue
+    /// can leave them out.
     pub(crate) traits: EventTraits,
     pub(crate) needs: EventNeeds,
     pub(crate) destroys: Destroys,
     /// Whether Redis gets SIGTERM and its grace period.
     pub(crate) graceful: bool,
-    /// Whether the event stops or cordons nodes, and so needs exclusive use of the cluster.
+    /// Whether the event may stop or cordon nodes. That would disturb other tests, so the event
+    /// needs exclusive use of the cluster.
     pub(crate) disrupts_nodes: bool,
 }
 
@@ -88,10 +91,13 @@ pub(crate) struct EventTraits {
     pub(crate) replacement: Option<PodReplacement>,
     /// The resource that the event fills with data, if any.
     pub(crate) fills: Option<FilledResource>,
-    /// Whether the event drains or stops a node, so that the cluster must keep its spare nodes.
+    /// Whether the test needs spare nodes, because the event drains, reboots or loses the node that
+    /// Redis runs on. This is narrower than [`EventSpec::disrupts_nodes`]: `power-cut` stops nodes
+    /// too, but needs no spare one.
     pub(crate) hits_node: bool,
-    /// Returns the settings that decide the event's result. If a change of the manifests touches
-    /// them, the `gate` command runs the event even though it otherwise runs only on request.
+    /// Returns the settings that decide the event's result. This matters for an event that runs
+    /// only on request. The `gate` command, which compares two versions of the manifests, runs such
+    /// an event unasked if these settings differ between the versions.
     pub(crate) deciding_settings: fn(&ManifestSet, &Redis) -> Value,
 }
 
@@ -138,15 +144,18 @@ pub(crate) enum FilledResource {
     DataSet,
 }
 
-/// The kind of deployment that an event applies to.
+/// The condition that must hold for an event to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EventNeeds {
+    /// The event runs for any deployment.
     Any,
+    /// A deployment with more than one pod.
     SeveralPods,
+    /// A deployment in which the master has a replica.
     Replicas,
-    /// A deployment for which the user also gives the manifests of an earlier version (`--from`).
+    /// The manifests of an earlier version, which the user gives with `--from`.
     OldManifests,
-    /// Any deployment, but only if the user asks for the event.
+    /// The user's request. Such an event is called *opt-in*.
     Request,
     /// A deployment whose manifests restore a backup.
     Restore,
@@ -166,7 +175,7 @@ pub(crate) enum Destroys {
     Nothing,
     /// The process and the container's own files.
     Container,
-    /// Volumes in the node's memory.
+    /// Volumes in the node's memory, such as an emptyDir with `medium: Memory`.
     Memory,
     /// The pod and its emptyDirs.
     Pod,
@@ -179,8 +188,10 @@ impl Event {
         self.spec().name
     }
 
-    /// Whether the event runs only when the user names it. The result of such an event covers every
-    /// write, not only the writes made before the event.
+    /// Whether the event runs only when the user names it, as `memory-full` does.
+    ///
+    /// For such an event, the reported counts of acknowledged and lost writes include the writes
+    /// made during the event. For other events they cover only the writes made before it.
     pub(crate) fn is_opt_in(self) -> bool {
         self.spec().needs == EventNeeds::Request
     }

@@ -1,9 +1,10 @@
 //! Breaks things on purpose through the target's verbs, with proof that each fault happened; it
 //! judges no guarantee.
 //!
-//! The [`Target`] is the environment that runs the manifests, such as a cluster. A function here
-//! asks it to do something, such as delete a pod or stop a node, and then polls until the effect is
-//! visible. If the effect does not show in time, the function fails with [`FaultError::Unproved`].
+//! The [`Target`] is the environment that runs the manifests, such as a cluster, and its verbs are
+//! its methods, such as `delete` and `stop_node`. A function here calls one of them, and then polls
+//! until the effect is visible. If the effect does not show in time, the function fails with
+//! [`FaultError::Unproved`]. Whether Redis survived the fault is decided elsewhere.
 //!
 //! Most waits have the form `Until::within(timeout).on(target.changes()).met(awaited, poll)`. This
 //! calls `poll` at intervals and whenever an object changes, until it returns [`Look::Ready`].
@@ -169,7 +170,7 @@ pub(crate) async fn terminate_container(
     let poll = || poll_exit(target, container, &old_process);
     match Until::within(grace).on(target.changes()).met(awaited, poll).await {
         Ok(()) => return Ok(false),
-        // The grace period is over.
+        // The wait timed out: Redis has outlived the grace period, so SIGKILL follows.
         Err(FaultError::Unproved(_)) => {}
         Err(error) => return Err(error),
     }
@@ -319,7 +320,7 @@ pub async fn return_node(
 
 /// Drains the node as `kubectl drain --ignore-daemonsets` does. Cordons the node, evicts each pod
 /// that a controller would recreate, and waits until that pod is gone. An eviction that a
-/// disruption budget blocks is retried for at most `limit`.
+/// disruption budget blocks is retried for at most `eviction_timeout`.
 ///
 /// # Errors
 /// [`FaultError`] if a budget keeps blocking an eviction, if a pod has no controller, or if a pod
@@ -327,7 +328,7 @@ pub async fn return_node(
 pub async fn drain_node(
     target: &dyn Target,
     node: &str,
-    limit: Duration,
+    eviction_timeout: Duration,
 ) -> Result<(), FaultError> {
     cordon_node(target, node).await?;
 
@@ -337,7 +338,7 @@ pub async fn drain_node(
             // A drain leaves these pods alone. A pod that a Node owns is a static pod.
             Some("DaemonSet" | "Node") => {}
             Some(_) => {
-                evict(target, &key_of(pod), limit).await?;
+                evict(target, &key_of(pod), eviction_timeout).await?;
                 await_pod_gone(target, pod).await?;
             }
             None => {
@@ -353,8 +354,8 @@ pub async fn drain_node(
 async fn evict(target: &dyn Target, pod: &ObjectKey, timeout: Duration) -> Result<(), FaultError> {
     let retries = Until::within(timeout).every(EVICTION_RETRY_INTERVAL);
     match retries.met(format!("{pod} to be evicted"), || try_evict(target, pod)).await {
-        // A timeout is `blind` if no request got an answer. Then nothing shows that the eviction is
-        // blocked.
+        // A `blind` timeout means that the API server answered none of the requests in time. That
+        // is no evidence against the manifests, so it is not reported as a blocked eviction.
         Err(FaultError::Unproved(timed_out)) if !timed_out.blind => {
             Err(FaultError::Kept(timed_out.to_string()))
         }
@@ -365,6 +366,7 @@ async fn evict(target: &dyn Target, pod: &ObjectKey, timeout: Duration) -> Resul
 async fn try_evict(target: &dyn Target, pod: &ObjectKey) -> Result<Look<()>, FaultError> {
     match target.evict(pod).await {
         Ok(()) | Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
+        // The eviction is blocked, for example by a disruption budget.
         Err(TargetError::Kept { reason, .. }) => Ok(Look::NotYet(reason)),
         Err(error) => Err(error.into()),
     }
@@ -392,8 +394,8 @@ fn node_key(node: &str) -> ObjectKey {
     ObjectKey { kind: "Node".into(), namespace: String::new(), name: node.into() }
 }
 
+/// Whether the node has the condition `Ready` with the status `True`.
 fn is_ready(node: &Value) -> bool {
-    // True if the node has the condition `Ready` with the status `True`.
     json::holds(node, "Ready")
 }
 

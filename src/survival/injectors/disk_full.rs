@@ -43,6 +43,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     run.begin_fault(std::slice::from_ref(&master), "has a full volume");
 
     let disk = MasterDisk { run, master, persistence, volume };
+    // The first measurement is left out unless both sizes are known.
     if let Some(data_bytes) = run.data_size(&limits)
         && let Some(claim_bytes) = run.claim_size(&disk.master)
     {
@@ -72,21 +73,28 @@ enum FullDiskReaction {
 }
 
 impl MasterDisk<'_> {
-    /// Writes and saves a data set, and records the most space that its files took. If the data
-    /// budget allows only a sample, the volume shrinks by the same factor.
+    /// Writes and saves a data set, and records the most space that its files took.
+    ///
+    /// `data_bytes` is the size of a full data set, and `claim_bytes` that of the claim. If the
+    /// data budget allows only a sample, the volume shrinks by the same factor: a tenth of the data
+    /// is written to a tenth of the claim.
     async fn measure_peak_usage(&self, data_bytes: u64, claim_bytes: u64) -> Result {
         let sample_bytes = self.run.reserve_data_budget(data_bytes, COST_PER_BYTE).await?;
-        self.volume.resize(scale(claim_bytes, sample_bytes, data_bytes))?;
+        let scaled_claim_bytes = scale(claim_bytes, sample_bytes, data_bytes);
+        self.volume.resize(scaled_claim_bytes)?;
 
         // The used space is polled while Redis writes. This polling ends only if it fails.
         let peak_bytes = Cell::new(0);
         let usage_polling = wait::poll(SAMPLING_INTERVAL, async || {
             peak_bytes.set(peak_bytes.get().max(self.volume.used()?));
-            Ok(Poll::Pending(peak_bytes.get().to_string(), Duration::ZERO))
+            // `wait::poll` slows down while the message stays the same. With the peak as the
+            // message, it stays fast while the files grow.
+            let message = peak_bytes.get().to_string();
+            Ok(Poll::Pending(message, Duration::ZERO))
         });
         let fits = tokio::select! {
             fits = self.data_set_fits(sample_bytes) => fits?,
-            // `drop` discards the progress reports of the polling.
+            // `watched(drop, ..)` hides this wait from the progress display.
             failure = wait::watched(drop, usage_polling) => return failure,
         };
 
@@ -102,16 +110,19 @@ impl MasterDisk<'_> {
     async fn data_set_fits(&self, bytes: u64) -> Result<bool> {
         match self.run.fill(&self.master, bytes).await? {
             FillOutcome::Done | FillOutcome::Evicting => {}
+            // `MISCONF` is the error of a Redis that cannot write its files. Another error, such as
+            // `OOM`, says nothing about the volume.
             FillOutcome::Refused(reply) if !reply.starts_with("MISCONF") => {
                 return Err(SurvivalError::Undecided(format!("Redis refused data: {reply}")));
             }
-            // Redis has exited, or refuses writes because it cannot write its files.
+            // Redis has exited or replied `MISCONF`, so the data does not fit.
             outcome => {
                 self.run.update_capacity(|capacity| capacity.reply = outcome.reply());
                 return Ok(false);
             }
         }
 
+        // The first snapshot creates the file that a later one has to replace.
         if self.persistence.snapshots && !self.try_save(SaveKind::Snapshot).await? {
             return Ok(false);
         }
@@ -134,6 +145,9 @@ impl MasterDisk<'_> {
     async fn keep_full(&self) -> Result<WhenFull> {
         let run = self.run;
         self.take_free_space()?;
+
+        // Without an append-only file, Redis notices the full volume only when a snapshot fails. So
+        // one is started here, and it is expected to fail.
         if !self.persistence.append_only && self.try_save(SaveKind::Snapshot).await? {
             return Err(SurvivalError::Undecided("Redis saved a snapshot on a full volume".into()));
         }
@@ -151,8 +165,10 @@ impl MasterDisk<'_> {
             None => return Ok(WhenFull::Ends),
         };
 
-        // The volume stays full while the probes run, so each of their results counts.
-        let probes = run.try_probes(&self.master, async || Ok(true)).await?;
+        // The result of a probe counts only if the volume is still full afterwards. It always is,
+        // because the space is given back later.
+        let is_still_full = true;
+        let probes = run.try_probes(&self.master, async || Ok(is_still_full)).await?;
         let fails_liveness = run.update_capacity(|capacity| {
             capacity.reply = reply;
             capacity.probes = probes;
@@ -172,18 +188,21 @@ impl MasterDisk<'_> {
         self.take_free_space()?;
 
         let Some(redis) = master.redis() else { return Ok(None) };
-        let write_error = &redis.refuses;
-        match write_error {
+        // `refuses` holds the error with which Redis answers a write, if there is one.
+        match &redis.refuses {
             Some(reply) if reply.starts_with("MISCONF") => {
                 Ok(Some(FullDiskReaction::Refuses(reply.clone())))
             }
             // Keep waiting until a write to the append-only file fails.
             _ if self.persistence.append_only => Ok(None),
+            // A snapshot has failed already, and Redis ignores that, as it does with
+            // `stop-writes-on-bgsave-error no`.
             _ => Ok(Some(FullDiskReaction::Continues)),
         }
     }
 
-    /// Shrinks the volume to the size of its files. A volume is never resized to less than that.
+    /// Shrinks the volume to the size of its files. Asking for 0 bytes does that, because `resize`
+    /// never goes below the bytes in use.
     fn take_free_space(&self) -> Result {
         self.volume.resize(0)?;
         Ok(())

@@ -40,7 +40,8 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
 
     let mut disks = watch_disks(run, &members).await?;
     let_clients_write(run).await?;
-    let is_client_idle = block_syncs(run, &disks.all, disks.of_masters).await?;
+    block_syncs(&disks.all);
+    let is_write_missing = await_worst_moment(run, &disks.all, disks.of_masters).await?;
     ensure_no_restart(run, &members)?;
 
     let nodes: BTreeSet<&String> =
@@ -50,8 +51,8 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let dropped_bytes = record_dropped_data(run, &mut disks.all).await?;
     try_join_all(nodes.iter().map(|node| target.start_node(node))).await?;
 
-    // Without a write to lose, every setting would pass.
-    if is_client_idle && dropped_bytes == 0 {
+    // If no write was at risk, even `appendfsync no` would lose nothing, and so would seem safe.
+    if is_write_missing && dropped_bytes == 0 {
         return Err(SurvivalError::Undecided(
             "Redis acknowledged no write after its last sync, so a power cut could lose none"
                 .into(),
@@ -88,20 +89,25 @@ async fn let_clients_write(run: &SurvivalRun) -> Result {
     .await
 }
 
-/// Blocks all further syncs, and waits for the worst moment for a power cut. Stopping a node takes
-/// time. Without the block, a sync during that time would save everything.
+/// Blocks all further syncs. Stopping a node takes time, and a sync during that time would save
+/// the writes that the power cut is meant to lose.
+fn block_syncs(disks: &[Receiver<Disk>]) {
+    for disk in disks {
+        disk.borrow().block_syncs.notify_one();
+    }
+}
+
+/// Waits for the moment at which a power cut loses most: a master has begun a sync that is blocked,
+/// and has acknowledged a write that is not on the disk. Call this right after [`block_syncs`].
 ///
-/// Returns whether the client is idle: the settings let Redis acknowledge writes without a sync,
-/// but it has acknowledged none since the block.
-async fn block_syncs(
+/// Returns `true` if such a write was expected, but none came. None is expected with
+/// `appendfsync always`, for example, where Redis acknowledges a write only after its sync.
+async fn await_worst_moment(
     run: &SurvivalRun,
     disks: &[Receiver<Disk>],
     master_disks: Vec<Receiver<Disk>>,
 ) -> Result<bool> {
-    for disk in disks {
-        disk.borrow().block_syncs.notify_one();
-    }
-
+    // Note how many writes are acknowledged now. Any later one cannot have been synced.
     let expects_writes =
         run.observation.borrow().shards.first().is_some_and(acknowledges_before_sync);
     let write_progress = if expects_writes { run.write_progress() } else { None };
@@ -127,6 +133,7 @@ fn acknowledges_before_sync(shard: &ShardRecord) -> bool {
 
 /// Waits until one of the disks begins its next sync. That moment has the most unsynced writes.
 async fn await_next_sync(mut disks: Vec<Receiver<Disk>>) -> Result {
+    // A disk that has had no sync so far is not expected to begin one now.
     disks.retain(|disk| disk.borrow().has_synced);
     if disks.is_empty() {
         return Ok(());
@@ -173,8 +180,9 @@ async fn record_dropped_data(run: &SurvivalRun, disks: &mut [Receiver<Disk>]) ->
     let mut slowest_sync = Duration::ZERO;
     for disk in disks {
         let state = await_final_state(disk, run.plan.start_timeout).await;
-        // `dropped` stays `None` until all processes on the volume have exited.
-        match state.dropped.unwrap_or_else(|| Err("a process outlived its node".into())) {
+        // `dropped` is `None` if some process on the volume has not exited in time.
+        let dropped = state.dropped.unwrap_or_else(|| Err("a process outlived its node".into()));
+        match dropped {
             Ok(bytes) => dropped_bytes += bytes,
             Err(why) => {
                 return Err(SurvivalError::Undecided(format!(
@@ -192,8 +200,8 @@ async fn record_dropped_data(run: &SurvivalRun, disks: &mut [Receiver<Disk>]) ->
     Ok(dropped_bytes)
 }
 
-/// Returns the state of the disk after its processes have exited, or the default state if the disk
-/// does not report that in time.
+/// Returns the state of the disk after its processes have exited. If the disk does not report that
+/// in time, returns an empty state, whose `dropped` is `None`.
 async fn await_final_state(disk: &mut Receiver<Disk>, timeout: Duration) -> Disk {
     let dropped = disk.wait_for(|disk| disk.dropped.is_some());
     match wait::at_most(timeout, "unsynced data to be dropped", dropped).await {

@@ -31,6 +31,7 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
     let persistence = run.observation.borrow().shards[0].persistence.clone();
     let writes_files = persistence.append_only || persistence.snapshots;
+    // With a replica there is data to load even without files: a new pod gets it by replication.
     if !writes_files && run.view().replicas().next().is_none() {
         run.skip_event(
             "Redis writes nothing to disk, so a restart has nothing to save or load".into(),
@@ -47,16 +48,10 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
         );
         return Ok(());
     };
-    let fill_bytes = run.reserve_data_budget(full_bytes, COST_PER_BYTE).await?;
+    let sample_bytes = run.reserve_data_budget(full_bytes, COST_PER_BYTE).await?;
 
-    // Fill in two stages, and time a snapshot between them.
-    let mut is_running = fill(run, &master, fill_bytes.min(TIMED_SNAPSHOT_BYTES)).await?;
-    if is_running {
-        if persistence.snapshots {
-            time_snapshot(run, &master, full_bytes).await?;
-        }
-        is_running = fill(run, &master, fill_bytes).await?;
-    }
+    let is_running =
+        fill_in_two_stages(run, &master, sample_bytes, full_bytes, persistence.snapshots).await?;
     if !is_running {
         // Redis exited while it was filled, so the filling itself is recorded as the fault.
         run.begin_fault(std::slice::from_ref(&master), "is filled");
@@ -64,6 +59,26 @@ pub(super) async fn inject(run: &SurvivalRun) -> Result {
     }
 
     delete_and_watch_loading(run, &master).await
+}
+
+/// Fills the master up to `sample_bytes`. If Redis saves snapshots, one is timed after the first
+/// [`TIMED_SNAPSHOT_BYTES`]. Returns whether Redis still runs.
+async fn fill_in_two_stages(
+    run: &SurvivalRun,
+    master: &Member,
+    sample_bytes: u64,
+    full_bytes: u64,
+    saves_snapshots: bool,
+) -> Result<bool> {
+    let is_running = fill(run, master, sample_bytes.min(TIMED_SNAPSHOT_BYTES)).await?;
+    if !is_running {
+        return Ok(false);
+    }
+
+    if saves_snapshots {
+        time_snapshot(run, master, full_bytes).await?;
+    }
+    fill(run, master, sample_bytes).await
 }
 
 /// Fills the master up to `bytes`. Returns whether Redis still runs.
@@ -96,6 +111,7 @@ async fn time_snapshot(run: &SurvivalRun, master: &Member, full_bytes: u64) -> R
 /// Deletes one of the pods that the event may hit, preferably the master's. Then follows the new
 /// pod until its Redis has loaded the data or is restarted.
 async fn delete_and_watch_loading(run: &SurvivalRun, master: &Member) -> Result {
+    // These are the masters of the workload under test, or one replica if it has no master.
     let victims = run.victims();
     let view_before = run.view();
     let master_as_victim = victims.iter().find(|victim| victim.uid == master.uid);
@@ -122,10 +138,12 @@ struct LoadingWatch<'r> {
     deleted: &'r Member,
     /// The state of all Redis and Sentinel containers before the deletion.
     before: &'r HealthView,
+    /// The number of keys that the new Redis has to load.
     total_keys: u64,
     /// The number of keys at the last measurement.
     loaded_keys: u64,
-    /// Tracks how far the new pod has come. The deadlines of the wait are derived from it.
+    /// Tracks the milestones that the new pod reaches as it starts. The deadlines of the wait are
+    /// derived from them.
     progress: WaitProgress,
 }
 
@@ -145,11 +163,14 @@ impl LoadingWatch<'_> {
             }
             return Ok(Poll::Ready(()));
         };
+        // The new Redis ended before it had loaded, for example because its liveness probe gave up.
         if replacement.restarts > 0 && replacement.last_exit.is_some() {
             run.update_capacity(|capacity| capacity.exit.clone_from(&replacement.last_exit));
             return Ok(Poll::Ready(()));
         }
 
+        // A Redis that only replies `LOADING` has the state `Silent`, with that error as the
+        // reason.
         let is_loading =
             matches!(&replacement.state, MemberState::Silent(why) if why.contains("LOADING"));
         if is_loading || replacement.answers() {
@@ -177,7 +198,8 @@ impl LoadingWatch<'_> {
     async fn record_load_time(&mut self, member: &Member) -> Result {
         let Some(info) = self.run.info(member).await? else { return Ok(()) };
 
-        // With fewer keys, the start of the process would dominate the time.
+        // A measurement needs more keys than the last one, and more than 5% of all keys. With
+        // fewer, the start of the process would dominate the time.
         let min_keys = self.total_keys / 20;
         let keys = info.keys();
         if keys <= self.loaded_keys.max(min_keys) {
@@ -187,9 +209,12 @@ impl LoadingWatch<'_> {
 
         // The empty suffix selects the CPU time of Redis itself, without its child processes.
         let cpu_ms_so_far = info.cpu_ms("");
-        let cpu_ms = scale(cpu_ms_so_far, self.total_keys.max(keys), keys);
-        self.run
-            .update_capacity(|capacity| capacity.load_cpu_ms = Some(capacity.at_full_size(cpu_ms)));
+        // Scale up twice: from the loaded keys to all keys of the sample, and from the sample to
+        // the full data set.
+        let sample_cpu_ms = scale(cpu_ms_so_far, self.total_keys.max(keys), keys);
+        self.run.update_capacity(|capacity| {
+            capacity.load_cpu_ms = Some(capacity.at_full_size(sample_cpu_ms));
+        });
         Ok(())
     }
 }
@@ -197,7 +222,9 @@ impl LoadingWatch<'_> {
 /// Runs the member's probes and records their results, unless some are recorded already. A result
 /// counts only if Redis is still loading afterwards.
 async fn record_probes(run: &SurvivalRun, member: &Member) -> Result {
-    if run.update_capacity(|capacity| capacity.probes.is_empty()) {
+    // This first call only reads the measurements.
+    let needs_probes = run.update_capacity(|capacity| capacity.probes.is_empty());
+    if needs_probes {
         let probes = run.try_probes(member, async || is_still_loading(run, member).await).await?;
         run.update_capacity(|capacity| capacity.probes = probes);
     }

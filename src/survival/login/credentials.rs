@@ -42,24 +42,28 @@ pub(super) struct Credentials {
     /// The logins whose user and password were found together, such as in one URL or ACL line.
     complete_logins: Vec<Credential>,
     password_candidates: Vec<PasswordCandidate>,
-    /// Users named in ACL rules, or in a login without a password.
+    /// The names that are known to be users, because an ACL rule or a login without a password has
+    /// them.
     acl_users: Vec<String>,
-    /// The values of variables and Secret keys whose name suggests a user.
+    /// The names that may be users: the values of variables and Secret keys such as
+    /// `REDIS_USERNAME`.
     other_users: Vec<String>,
     /// The key prefixes that ACL rules allow.
     prefixes: Vec<String>,
 }
 
 impl Credentials {
-    /// Adds a login. A user without a password is tried with every password that is found. If both
-    /// are `None`, the client also tries not to log in at all.
+    /// Adds a login, or as much of one as is known.
     pub(super) fn add_login(&mut self, user: Option<&str>, password: Option<&str>) {
         match (user, password) {
+            // A password without a user belongs to the user `default`.
             (user, Some(password)) => {
                 self.complete_logins
                     .push(credential(user.unwrap_or(DEFAULT_USER), &password.into()));
             }
+            // This user will be tried with every password candidate.
             (Some(user), None) => self.acl_users.push(user.to_owned()),
+            // The client will also try to work without logging in.
             (None, None) => {
                 self.complete_logins.push(Credential { username: None, password: None });
             }
@@ -79,6 +83,8 @@ impl Credentials {
 
             for rule in words {
                 if let Some(password) = password_in_rule(rule) {
+                    // In a start script, `>$APP_PASSWORD` names a variable and is not the password.
+                    // An `open` line has such a part, which only the running container knows.
                     let depends_on_runtime = line.open;
                     let is_unexpanded_variable = depends_on_runtime && password.contains('$');
                     if !is_unexpanded_variable {
@@ -91,8 +97,9 @@ impl Credentials {
         }
     }
 
-    /// Adds the values of a setting as passwords of `user`, from the last line to the first. Skips
-    /// the lines that are `open`, which means that only the running container knows their value.
+    /// Adds the values of a setting as passwords of `user`. The last line comes first, because it
+    /// overrides the earlier ones. Skips the lines that are `open`, which means that only the
+    /// running container knows their value.
     fn add_password_setting(&mut self, config: &Config, setting: &str, user: Option<&str>) {
         for line in config.settings(setting).iter().rev().filter(|line| !line.open) {
             for password in &line.values {
@@ -108,6 +115,7 @@ impl Credentials {
         for url in words.filter_map(login_in_url) {
             self.add_login(url.username.as_deref(), url.password.as_ref().map(Secret::expose));
         }
+        // A Secret may hold a whole `redis.conf` or ACL file.
         if is_secret {
             self.add_config(&Config::from_text(value));
         }
@@ -194,7 +202,7 @@ fn key_prefix_in_rule(rule: &str) -> Option<String> {
     let (_permissions, pattern) = rule.split_once('~')?;
     // In an ACL selector such as `(+set ~app:*)`, the last rule ends with a parenthesis.
     let prefix = pattern.trim_end_matches(')').strip_suffix('*')?;
-    // Any letter matches the wildcards that remain.
+    // Any letter matches the wildcards that remain, so `~app:*:jobs:*` allows `app:x:jobs:`.
     Some(prefix.replace(['*', '?'], "x"))
 }
 

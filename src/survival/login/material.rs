@@ -67,6 +67,7 @@ impl LoginMaterial {
         redactor: &Redactor,
     ) -> Result<(), String> {
         let password = read_password(client)?;
+        // From now on, the redactor hides this password in messages and logs.
         redactor.secret(password.as_deref().unwrap_or_default().as_bytes());
         self.credentials.add_login(client.username.as_deref(), password.as_deref());
 
@@ -89,7 +90,7 @@ impl LoginMaterial {
         roles: &Roles,
         server: &Server,
     ) {
-        // The server may need neither a user nor a password.
+        // Add a login with no user and no password, because the server may need neither.
         self.credentials.add_login(None, None);
         self.credentials.add_config(&server.config);
         self.add_renames(&server.config);
@@ -97,6 +98,8 @@ impl LoginMaterial {
         for key in related_workloads(roles, server) {
             let Some(workload) = manifests.get(key).and_then(Workload::of) else { continue };
             for container in workload.containers() {
+                // The workload and the JSON pointer identify the container. The other fields are
+                // copied from the server, so that `id` equals `server.id` for its own container.
                 let id = ContainerId {
                     workload: key.clone(),
                     pointer: container.pointer.clone(),
@@ -117,7 +120,8 @@ impl LoginMaterial {
         container: &Container<'_>,
         id: &ContainerId,
     ) {
-        // The values that come from Secrets are added as such by the last loop.
+        // The first two loops treat every value as plain text. A variable that comes from a Secret
+        // is added again by the third loop, which knows its source.
         let is_secret = false;
         for variable in manifests.environment(container) {
             let value = variable.value.as_deref().unwrap_or_default();
@@ -156,8 +160,9 @@ impl LoginMaterial {
         for (path, text) in &pod_files {
             let file_config = Config::from_text(text);
             self.credentials.add_config(&file_config);
-            // Redis may never read this file. Trying a password from such a file costs only one
-            // attempt, but using a command's new name from it would make that command fail.
+            // A mount may hold files that Redis never reads, such as a `sentinel.conf` next to its
+            // `redis.conf`. A wrong password from such a file costs only one attempt. A wrong new
+            // name would make its command fail, so names come only from the files that Redis reads.
             if config_files(config).any(|used| used == path.as_str()) {
                 self.add_renames(&file_config);
             }
@@ -216,6 +221,8 @@ impl LoginMaterial {
     /// Also pairs each certificate with each key from the same source, as a possible client
     /// certificate.
     fn add_certificates(&mut self, object_entries: &[FileContents], pod_files: &FileContents) {
+        // A key that is in the pod but in no Secret or ConfigMap was made there, for example by an
+        // init container. So far, the only trusted certificates are those of the config file.
         let pod_generates_key = pod_files.values().any(|text| {
             text.contains(PRIVATE_KEY_MARKER) && !is_in_secret_or_config_map(text, object_entries)
         });
@@ -273,8 +280,11 @@ impl LoginMaterial {
     }
 }
 
-/// Orders pairs of a certificate and a key by their file names. The pair that is most likely a
-/// working client certificate sorts first. Earlier fields weigh more.
+/// Orders pairs of a certificate and a key by their file names, so that the pair that is most
+/// likely a working client certificate comes first.
+///
+/// Each field is a drawback, and `false` sorts before `true`. Earlier fields weigh more. So
+/// `client.crt` with `client.key` comes first, and `ca.crt` with `tls.key` last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct CertificateRank {
     names_differ: bool,

@@ -34,9 +34,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A refusal is final only if an attempt that starts this much later is refused too. The first
-/// refusal may mislead: a crashing server closes connections just as a TLS server does, and a hook
-/// may still be creating users.
+/// How long a pod must keep refusing logins before the refusal is final. The first refusal may
+/// mislead. A crashing server closes connections just as a TLS server does with a plain-text
+/// client, and a hook may still be creating users.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 
 /// The result of one attempt to log in.
@@ -60,8 +60,9 @@ pub(crate) struct ServerAccess {
     /// The candidate passwords and certificates that are known before a pod runs. The error says
     /// why the login in the config file cannot be read.
     material: Result<LoginMaterial, String>,
-    /// The first login that worked at any pod.
+    /// The current login: the first one that worked at any pod under these manifests.
     granted: OnceCell<GrantedLogin>,
+    /// The login of the previous manifests. It is set only after the manifests have changed.
     earlier_login: RefCell<Option<EarlierLogin>>,
     /// By pod name, the time since which the pod has refused every attempt.
     refusing_since: RefCell<BTreeMap<String, Instant>>,
@@ -118,8 +119,10 @@ impl ServerAccess {
         redactor: &Redactor,
     ) -> Self {
         let workload = &server.id.workload;
+        // The config file's logins are added first, so that they are tried first. An error in them
+        // is kept, and is reported by the first attempt to log in.
         let mut material = LoginMaterial::default();
-        let client_result = config
+        let config_file_result = config
             .clients
             .iter()
             .filter(|client| client.is_for(&workload.kind, &workload.namespace, &workload.name))
@@ -130,7 +133,7 @@ impl ServerAccess {
             server: server.clone(),
             is_sentinel,
             redactor: redactor.clone(),
-            material: client_result.map(|()| material),
+            material: config_file_result.map(|()| material),
             granted: OnceCell::new(),
             earlier_login: RefCell::default(),
             refusing_since: RefCell::default(),
@@ -141,6 +144,8 @@ impl ServerAccess {
     pub(crate) fn inherit_login(&self, previous: &Self) {
         let last_granted = match previous.granted.get() {
             Some(granted) => Some(granted.clone()),
+            // No login has worked under the previous manifests, as when a failed upgrade is rolled
+            // back. So the login from before them is passed on.
             None => previous.earlier_login.take().map(|earlier| earlier.granted),
         };
         let earlier =
@@ -148,13 +153,15 @@ impl ServerAccess {
         self.earlier_login.replace(earlier);
     }
 
-    /// Returns the login that worked for the pod with this UID, or else the login of the previous
-    /// manifests. The endpoint's host is arbitrary.
+    /// Returns the best guess at a login for the pod with this UID, without I/O. Unlike
+    /// [`Self::confirmed_endpoint`], it falls back to the earlier login even if this pod has not
+    /// accepted it. The caller must replace the endpoint's host, which may be that of another pod.
     pub(crate) fn known_endpoint(&self, uid: &str) -> Option<Endpoint> {
         self.confirmed_endpoint(uid).or_else(|| self.earlier_endpoint())
     }
 
-    /// Returns the earlier login if this pod has accepted it, or else the current login.
+    /// Returns a login that needs no further test for this pod: the earlier login if the pod has
+    /// accepted it, or else the current login if one has been found.
     fn confirmed_endpoint(&self, uid: &str) -> Option<Endpoint> {
         if let Some(earlier) = self.earlier_login.borrow().as_ref()
             && earlier.accepting_pods.contains_key(uid)
@@ -259,7 +266,7 @@ impl ServerAccess {
             container: self.server.id.name.clone(),
         };
 
-        let started = Instant::now();
+        let attempt_start = Instant::now();
         match self.try_candidates(target, client, &container, host, material).await {
             Ok(granted) => Ok(ready_at(host, &self.granted.get_or_init(|| granted).endpoint)),
             Err(LoginFailure::Broken(error)) => Err(error),
@@ -269,20 +276,20 @@ impl ServerAccess {
                 Ok(LoginOutcome::NotYet(self.redactor.text(&why)))
             }
             Err(LoginFailure::Transport(why)) => {
-                Ok(self.record_refusal(pod_name, started, RefusalCause::Tls, &why))
+                Ok(self.record_refusal(pod_name, attempt_start, RefusalCause::Tls, &why))
             }
             Err(LoginFailure::Rejected(why)) => {
-                Ok(self.record_refusal(pod_name, started, RefusalCause::Credentials, &why))
+                Ok(self.record_refusal(pod_name, attempt_start, RefusalCause::Credentials, &why))
             }
         }
     }
 
-    /// Records that the pod refused the attempt that began at `started`. The refusal is final only
-    /// after [`CONFIRM_AFTER`].
+    /// Records that the pod refused the attempt that began at `attempt_start`. The refusal is final
+    /// only after [`CONFIRM_AFTER`].
     fn record_refusal(
         &self,
         pod_name: &str,
-        started: Instant,
+        attempt_start: Instant,
         cause: RefusalCause,
         why: &str,
     ) -> LoginOutcome {
@@ -290,7 +297,7 @@ impl ServerAccess {
         let first_refusal = *refusing_since.entry(pod_name.to_owned()).or_insert_with(Instant::now);
 
         let why = self.redactor.text(why);
-        if started < first_refusal + CONFIRM_AFTER {
+        if attempt_start < first_refusal + CONFIRM_AFTER {
             return LoginOutcome::NotYet(why);
         }
 
@@ -304,7 +311,8 @@ impl ServerAccess {
         let config = &self.server.config;
         let server = if self.is_sentinel { "Sentinel" } else { "Redis" };
 
-        // The password may be computed when the container starts, so that the manifests lack it.
+        // A start script may compute the password, as in `--requirepass "$(fetch-password)"`. The
+        // manifests then lack it, and that explains the refusal better than Redis' error does.
         if cause == RefusalCause::Credentials
             && let Some(unknown_password) = config.unknown("requirepass")
         {
@@ -335,6 +343,8 @@ impl ServerAccess {
         let is_plain = !port.expects_tls
             && accepts_transport(client, &material.plain_endpoint(host, port.number)).await?;
 
+        // The Secrets and the pod's files supply more passwords, the certificates for TLS and
+        // renamed commands. So the endpoint is built only afterwards.
         material
             .add_from_running_deployment(target, container, &self.server.config, &self.redactor)
             .await
@@ -349,7 +359,8 @@ impl ServerAccess {
     }
 
     /// Returns the port for clients. An entry point or a script may choose another port than the
-    /// manifests suggest, so an uncertain port is checked against the process title.
+    /// manifests suggest. So unless they set it explicitly, the port is checked against the process
+    /// title, which looks like `redis-server *:6379`.
     async fn find_port(&self, target: &dyn Target, container: &ContainerRef) -> ClientPort {
         // This is the port that the manifests lead clients to, with its TLS settings if it has any.
         let (number, tls) = self.server.entrance();
@@ -357,6 +368,7 @@ impl ServerAccess {
 
         let setting = if declared.expects_tls { "tls-port" } else { "port" };
         let config = &self.server.config;
+        // The number 0 means that the port is turned off.
         let is_certain =
             number != 0 && config.setting(setting).is_some() && config.unknown(setting).is_none();
         if is_certain {
@@ -364,8 +376,9 @@ impl ServerAccess {
         }
 
         match listening_port(target, container, self.is_sentinel).await {
-            // If a server has a plain port and a TLS port, its title shows the plain one. So only a
-            // port that the manifests do not mention at all replaces the declared one.
+            // With `port 6379` and `tls-port 6380`, the title shows 6379 even if clients use 6380.
+            // So the title wins only if it shows a third port, which is neither the declared one
+            // nor the plain one (`self.server.port`).
             Some(port_in_title) if port_in_title != number && port_in_title != self.server.port => {
                 ClientPort { number: port_in_title, expects_tls: false }
             }
@@ -382,6 +395,8 @@ impl ServerAccess {
     ) -> Result<GrantedLogin, LoginFailure> {
         let logins = credentials.logins();
         let prefixes = credentials.prefixes();
+        // Register each password before it is sent, so that messages and logs hide it. `NOPASS` is
+        // only the placeholder for a user that accepts any password.
         for login in &logins {
             if let Some(password) = &login.password
                 && password.expose() != NOPASS
@@ -401,7 +416,8 @@ impl ServerAccess {
                     restricted.push(granted);
                 }
                 Ok(granted) => return Ok(granted),
-                // Redis closes the connection if a password is too long.
+                // The transport is known to work. A transport error here means that Redis closed
+                // the connection over a password that is too long, so the next login is tried.
                 Err(LoginFailure::Rejected(why) | LoginFailure::Transport(why)) => {
                     rejections.push(why);
                 }
@@ -409,6 +425,8 @@ impl ServerAccess {
             }
         }
 
+        // Each list has one flag per command, the most important command first. The list that sorts
+        // first therefore belongs to the login that may run the more important commands.
         let least_restricted = restricted
             .into_iter()
             .min_by(|a, b| a.forbidden_inspections.cmp(&b.forbidden_inspections));
@@ -473,7 +491,8 @@ fn describe_rejections(rejections: &[String]) -> String {
     )
 }
 
-/// The lower the rank, the further the login got before this error.
+/// Ranks an error by how far the login got; 0 is furthest. `NOPERM` means that the password was
+/// right, `WRONGPASS` that it was wrong, and `NOAUTH` that none was sent.
 fn rejection_rank(error: &str) -> u8 {
     if error.starts_with("NOPERM") {
         0

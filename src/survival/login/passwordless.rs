@@ -15,7 +15,8 @@ use crate::{
 /// A password that no user is expected to have.
 pub(crate) const WRONG_PASSWORD: &str = "of nobody";
 const DEFAULT_USER: &str = "default";
-/// Redis checks the login and the permissions before it gives one of these errors.
+/// Redis gives these errors only after it has checked the login and the permissions. So each of
+/// them shows that the client may use the key, although the command failed.
 const ERRORS_AFTER_LOGIN: [&str; 12] = [
     "ASK",
     "BUSY",
@@ -54,8 +55,10 @@ impl UnauthenticatedAccess {
         match error.split(' ').next().unwrap_or_default() {
             "NOAUTH" | "WRONGPASS" | "DENIED" => Self::Refused,
             "ERR" if error.contains("invalid password") => Self::Refused,
-            // Only this key is forbidden. The user may have access to other keys, or run FLUSHALL.
+            // The user may run the command, and only the key that was tried is forbidden. It may
+            // still use other keys, or run FLUSHALL, so this counts as access.
             "NOPERM" if error.contains("permissions to access") => Self::UsesKeys,
+            // The command itself is forbidden.
             "NOPERM" => Self::Restricted,
             code if ERRORS_AFTER_LOGIN.contains(&code) => Self::UsesKeys,
             _ => Self::Unknown(error),
@@ -69,7 +72,8 @@ impl UnauthenticatedAccess {
 pub(crate) struct PasswordlessUser {
     /// `None` for the user `default`.
     pub(crate) user: Option<String>,
-    /// A key that matches the user's first key pattern; `None` if the user has no pattern.
+    /// The key with which to test this user. It is the user's first key pattern, with each `*`
+    /// replaced by the name of a key that never exists. `None` if the user has no pattern.
     key: Option<String>,
 }
 
@@ -95,7 +99,8 @@ impl PasswordlessUser {
         client: &Client,
         endpoint: &Endpoint,
     ) -> Result<UnauthenticatedAccess, TrafficError> {
-        // A named user cannot log in without giving some password.
+        // `AUTH` needs a password even for a user with `nopass`, which accepts any. The user
+        // `default` is tested without `AUTH`.
         let password = if self.user.is_some() { Some(WRONG_PASSWORD) } else { None };
         self.try_keys_with(client, endpoint, password).await
     }
@@ -117,9 +122,14 @@ impl PasswordlessUser {
 
         let read = client.command(&endpoint, &["GET", key]).await?;
         let read_access = UnauthenticatedAccess::from_answer(read.answer);
-        // A pattern without a wildcard names a real key, which must not be overwritten.
+        if read_access != UnauthenticatedAccess::Restricted {
+            return Ok(read_access);
+        }
+
+        // A pattern without a wildcard, such as `~settings`, names a real key. The write below
+        // would overwrite it.
         let may_be_real_key = !key.contains(UNUSED_KEY);
-        if read_access != UnauthenticatedAccess::Restricted || may_be_real_key {
+        if may_be_real_key {
             return Ok(read_access);
         }
 
@@ -178,14 +188,17 @@ impl AclUsers {
 
         let mut passwordless: Vec<PasswordlessUser> =
             acl_lines.iter().filter_map(|line| PasswordlessUser::from_acl_line(line)).collect();
-        // If Redis did not list its users, the user `default` may need no password either.
-        if !are_listed && passwordless.iter().all(|candidate| candidate.user.is_some()) {
+        // The user `default` has no name here. Only `ACL LIST` shows for certain that it needs a
+        // password, so without that list it is always a candidate.
+        let includes_default_user = passwordless.iter().any(|candidate| candidate.user.is_none());
+        if !are_listed && !includes_default_user {
             passwordless.push(PasswordlessUser::default());
         }
-        // The user `default` has no name here, and so sorts first.
+        // Move the user `default` to the front: `false` sorts before `true`.
         passwordless.sort_by_key(|candidate| candidate.user.is_some());
 
-        // The test's own client uses a password only if it must, so then Redis has one.
+        // Without `ACL LIST`, the test's own login is evidence too. It has a password only if Redis
+        // asks for one.
         let has_unlisted_password = endpoint.password.is_some() && !are_listed;
         // In an ACL line, `#` starts a password hash and `>` starts a password.
         let has_acl_password =

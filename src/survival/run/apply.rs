@@ -26,10 +26,11 @@ const JOB_TIMEOUT_MS: u64 = 60_000;
 pub(super) struct ManifestUpdate {
     /// The objects whose change the API server refused.
     pub(super) refused: Vec<RefusedUpdate>,
-    /// The Redis and Sentinel workloads whose pods are to be replaced.
+    /// The Redis and Sentinel workloads whose pods are to be replaced, by the change itself or by
+    /// the test.
     pub(super) replaced: BTreeSet<String>,
-    /// The workloads whose pods are replaced only because the test restarts them. In a real upgrade
-    /// their pods would keep running.
+    /// Those among `replaced` whose pods are replaced only because the test restarts them. In a
+    /// real upgrade their pods would keep running, as after the change of only a ConfigMap.
     pub(super) restarted_only_by_test: Vec<String>,
     /// The workloads that would keep running with the old password in a real upgrade, while the
     /// others get the new one.
@@ -83,7 +84,8 @@ fn upgrade_handling(object: &Object) -> UpgradeHandling {
 
 impl SurvivalRun {
     /// Applies the new objects, deletes the workloads that the new manifests no longer have, and
-    /// restarts the workloads that would miss the change.
+    /// restarts the workloads that would miss the change. The target's report on the applied
+    /// objects is stored in `new_plan`.
     pub(super) async fn apply(&self, new_plan: &mut SurvivalPlan) -> Result<ManifestUpdate> {
         let target = self.target();
         let server_workloads: BTreeSet<ObjectKey> = peers(&new_plan.roles, &new_plan.redis)
@@ -92,6 +94,7 @@ impl SurvivalRun {
             .collect();
         let templates_before = live_templates(target, &server_workloads).await?;
 
+        // Before the apply, clear away what would make the API server refuse the new objects.
         let mut objects = new_plan.objects.clone();
         objects.retain(|object| !has_had_its_only_run(object, &self.plan));
         delete_earlier_jobs(target, &objects).await?;
@@ -104,6 +107,8 @@ impl SurvivalRun {
         for refusal in refusals {
             update.refused.extend(explain_refusal(refusal, &self.plan, new_plan));
         }
+
+        // If the change of Redis itself is refused, the upgrade ends here.
         if update.has_refused(&new_plan.redis.server.id.workload) {
             return Ok(update);
         }
@@ -135,9 +140,12 @@ impl SurvivalRun {
         let redis_workload = &new_plan.redis.server.id.workload;
         let changed_config_names = changed_configuration(&self.plan.set, &new_plan.set);
 
+        // Kubernetes replaces the pods if their template has changed. Of the other workloads, the
+        // test restarts the Redis under test, and each one that uses a changed ConfigMap or Secret.
         let mut to_restart = Vec::new();
         for (workload, template) in templates_after {
-            if templates_before.get(&workload) != Some(&template) {
+            let has_new_template = templates_before.get(&workload) != Some(&template);
+            if has_new_template {
                 update.replaced.insert(workload.to_string());
             } else if workload == *redis_workload || refers_to_any(&template, &changed_config_names)
             {
@@ -153,7 +161,8 @@ impl SurvivalRun {
             return Ok(());
         }
 
-        // A real upgrade would restart a workload too if its annotations ask Reloader or Wave to.
+        // Reloader and Wave are controllers that restart a workload when its configuration changes.
+        // If its annotations ask for that, a real upgrade restarts it too.
         for workload in &to_restart {
             let object = new_plan.set.get(workload);
             if !object.is_some_and(|object| is_reloaded(object, &changed_config_names)) {
@@ -161,6 +170,9 @@ impl SurvivalRun {
             }
         }
 
+        // Find out what a real upgrade would break by leaving pods running. With a new password,
+        // for example, an old Redis refuses the new clients. If only some servers keep running,
+        // they have another password than the rest.
         let mut servers = self.deployment.servers.iter();
         let all_keep_running =
             servers.all(|server| update.leaves_running(&server.role.id.workload));
@@ -181,8 +193,9 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// If the master's password changes, returns the workloads in `left_running` that have Redis or
-    /// Sentinel pods in this deployment.
+    /// Returns the Redis and Sentinel workloads among `left_running`, which would keep the old
+    /// password. Returns none unless the password changes and the master belongs to the Redis under
+    /// test.
     fn workloads_with_old_password(
         &self,
         new_plan: &SurvivalPlan,
@@ -257,7 +270,8 @@ impl SurvivalRun {
         .await
     }
 
-    /// Restarts a workload with a rollout. A bare Pod is deleted and created again.
+    /// Restarts a workload with a rollout. A bare Pod has none, so it is deleted gracefully and
+    /// created again.
     async fn restart_for_update(&self, workload: &ObjectKey, new_plan: &SurvivalPlan) -> Result {
         let target = self.target();
         if workload.kind == "Pod"
@@ -403,7 +417,9 @@ fn explain_refusal(
 
     let immutable_field = old.and_then(|old| old.immutable_change(new, &reason));
 
-    // The storage classes of the user's cluster may allow what is refused here.
+    // The storage classes of the user's cluster may allow two changes of a claim that are refused
+    // here. The claim may name the class that it has already got as the default. Or it may grow, if
+    // its class, which the manifests do not define, supports that.
     let may_name_default_class =
         immutable_field.is_some() && old.is_some_and(|old| old.only_adds_storage_class(new));
     let may_be_resizable =

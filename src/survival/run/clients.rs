@@ -47,12 +47,17 @@ impl SurvivalRun {
         let preferred = self.choose_route(&self.view()).await?;
         self.observation.borrow_mut().route = preferred.to_client_route();
 
+        // Try the application's route first, and then the addresses of the pods.
         for route in [preferred, LiveRoute::Pods] {
-            // The next poll starts the clients on this route.
+            // Setting the route is enough: `settle` polls, and each poll starts the missing
+            // clients.
             self.route.replace(Some(route));
             let mut progress = WaitProgress::after_fault(&self.view(), self.deployment.now_ms());
-            // Select no problem of the servers, so that only those of the clients count.
-            let problems = self.settle(&mut progress, NO_STEADY_TIME, |_| false).await?.problems;
+
+            // Wait until the clients write. Problems of the servers do not count here.
+            let counts_server_problem = |_: &HealthProblem| false;
+            let state = self.settle(&mut progress, NO_STEADY_TIME, counts_server_problem).await?;
+            let problems = state.problems;
             if problems.is_empty() {
                 return Ok(());
             }
@@ -86,6 +91,7 @@ impl SurvivalRun {
 
     /// Stops the clients, and stores their writes with each shard.
     pub(crate) async fn stop_clients(&self) -> Result {
+        // Without a route, later polls start no new clients.
         self.route.take();
         let writers: Vec<ShardWriter> =
             self.shards.borrow_mut().iter_mut().map(|shard| mem::take(&mut shard.writer)).collect();
@@ -112,7 +118,8 @@ impl SurvivalRun {
         merged
     }
 
-    /// Starts a new client for each shard whose route leads to a new address in this view.
+    /// Notes the latest write of each client, and starts a new client for each shard whose route
+    /// leads to a new address. `view` is the result of the poll that has just been made.
     pub(super) async fn redirect_clients(&self, view: &HealthView) -> Result {
         let shard_count = self.shards.borrow().len();
         for index in 0..shard_count {
@@ -126,8 +133,8 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Returns the shard's address in this view, which is the result of one poll. Returns `None` if
-    /// the shard's client should keep the address that it has.
+    /// Returns the address to which the shard's route leads in this view, if the shard's client has
+    /// another one. Returns `None` if the client should keep its address.
     fn new_client_endpoint(
         &self,
         shard_index: usize,
@@ -136,8 +143,8 @@ impl SurvivalRun {
         let shards = self.shards.borrow();
         let shard = &shards[shard_index];
         let current = shard.writer.current.as_ref().map(|(endpoint, _)| endpoint);
-        let address = self.next_client_endpoint(shard, view)?;
-        Ok(address.filter(|endpoint| Some(endpoint) != current))
+        let routed_endpoint = self.next_client_endpoint(shard, view)?;
+        Ok(routed_endpoint.filter(|endpoint| Some(endpoint) != current))
     }
 
     /// Returns the writes for a new client of the shard. Each client gets keys of its own.
@@ -227,9 +234,12 @@ fn may_have_answered(member: &Member, write: &Write) -> bool {
 
 /// Groups consecutive writes that have the same outcome and the same server into streaks.
 ///
-/// `lost` holds the answer times of the acknowledged writes that were missing at the end. An answer
-/// such as NOGROUP comes from a working Redis, so it is neither a write nor a failure. Only the
-/// wait for it counts.
+/// `lost` holds the answer times of the acknowledged writes that were missing at the end.
+///
+/// A working Redis may refuse a request about a stream, for example with NOGROUP. Such a *normal
+/// refusal* is neither a write nor a failure, but the wait for it counts. If a request is sent at
+/// 20 ms and refused at 900 ms, and the next write is acknowledged at 902 ms, the client has waited
+/// from 20 ms to 902 ms.
 fn summarise(
     writes: &[Write],
     lost: &BTreeSet<u64>,
@@ -237,30 +247,35 @@ fn summarise(
 ) -> Vec<WriteStreak> {
     let mut writes: Vec<&Write> = writes.iter().collect();
     // With several connections, answers come in another order than the writes were sent. A write
-    // is "missed" if it failed because Redis was unavailable.
+    // that failed because Redis was unavailable is placed where it was sent, and any other where it
+    // was answered.
     writes.sort_by_key(|write| {
         if write.failed_due_to_outage() { write.sent_unix_ns } else { write.answered_unix_ns }
     });
 
     let mut streaks: Vec<WriteStreak> = Vec::new();
     let mut last_acknowledged_ms: u64 = 0;
-    // When the first of the directly preceding requests with an answer such as NOGROUP was sent.
-    let mut skipped_since_ms: Option<u64> = None;
+    // If the latest requests got normal refusals, this is when the first of them was sent.
+    let mut refused_since_ms: Option<u64> = None;
     for write in writes {
-        let mut sent_ms = to_ms(write.sent_unix_ns);
-        if let Some(earlier_ms) = skipped_since_ms.take() {
-            sent_ms = sent_ms.min(earlier_ms);
-        }
-        if !write.is_acknowledged() && !write.failed_due_to_outage() {
-            skipped_since_ms = Some(sent_ms);
+        let sent_ms = to_ms(write.sent_unix_ns);
+        let first_sent_ms = match refused_since_ms.take() {
+            Some(earlier_ms) => sent_ms.min(earlier_ms),
+            None => sent_ms,
+        };
+        let is_normal_refusal = !write.is_acknowledged() && !write.failed_due_to_outage();
+        if is_normal_refusal {
+            refused_since_ms = Some(first_sent_ms);
             continue;
         }
 
         let answered_ms = to_ms(write.answered_unix_ns);
-        // Record the time for which the client waited, if the answer was slow.
+
+        // Record the time for which the client waited, if the answer was slow. The wait begins no
+        // earlier than the last acknowledgement, which may have come on another connection.
         let mut waits = Vec::new();
         if write.is_acknowledged() {
-            let waiting_since_ms = last_acknowledged_ms.max(sent_ms);
+            let waiting_since_ms = last_acknowledged_ms.max(first_sent_ms);
             if waiting_since_ms + SLOW_WRITE_MS <= answered_ms {
                 waits.push(waiting_since_ms..answered_ms);
             }

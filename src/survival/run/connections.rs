@@ -4,8 +4,9 @@
 //! instead. Where network policies apply, that client runs in a pod with the application's labels.
 //!
 //! An `AppConnection` is a connection that the manifests give an application. Its `Dial` holds the
-//! parameters with which the test client repeats it, and its `fault` is a failure that the
-//! manifests alone predict. Each attempt is added to the observation, which is the run's record.
+//! parameters with which the test client repeats it. Each attempt is added to the observation,
+//! which is the run's record. Attempts are made before and after the event, the disruption that the
+//! run tests.
 
 use super::SurvivalRun;
 use crate::{
@@ -28,8 +29,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 /// The timeouts of one attempt. A network policy drops packets, so a connection that is not open in
 /// time counts as blocked.
 const CONNECTION_LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 3000 };
-/// How long a result may still change. A hook may still be creating users, and a network plugin may
-/// not know a new pod yet.
+/// For how long a result is retried that may only be due to a slow start. For example, a Helm hook
+/// may still be creating users, or a network plugin may not know a new pod yet.
 const SETTLING_MS: u64 = 3000;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of client pods that start, or of connections that are tried, at once.
@@ -41,9 +42,11 @@ const SERVICE_SAMPLES: usize = 20;
 const ERRORS_AFTER_LOGIN: [&str; 8] =
     ["NOPERM", "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "OOM", "MISCONF", "NOREPLICAS"];
 
-/// Identifies the client pods that network policies treat alike: their namespace, and which
-/// selectors of the policies match their labels. A `Dial` has one only if policies decide whether
-/// it works.
+/// Identifies the client pods that network policies treat alike, so that one test pod can stand in
+/// for all of them. It holds their namespace, and for each selector in the policies whether it
+/// matches their labels.
+///
+/// `Dial::pod` holds the class of a connection. It is `None` if no policy affects the connection.
 type PolicyClass = (String, Vec<bool>);
 
 /// A pod with an application's labels, and the test client that runs in it.
@@ -78,8 +81,8 @@ struct DialOutcome {
 }
 
 impl DialOutcome {
-    fn new(reach: ConnectionOutcome) -> Self {
-        Self { result: reach, reason: None }
+    fn new(result: ConnectionOutcome) -> Self {
+        Self { result, reason: None }
     }
 
     fn not_tried(reason: &str) -> Self {
@@ -91,17 +94,19 @@ impl DialOutcome {
             return Self::new(ConnectionOutcome::Works);
         };
         let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
-        let is_logged_in = ERRORS_AFTER_LOGIN.iter().any(|code| error.starts_with(code));
+        let failed_after_login = ERRORS_AFTER_LOGIN.iter().any(|code| error.starts_with(code));
         let is_unanswered = was_not_sent(error) || matches!(answer, Answer::Unknown(_));
 
-        let reach = if mentions(&["without any password configured", "no password is set"]) {
+        let result = if mentions(&["without any password configured", "no password is set"]) {
             ConnectionOutcome::NeedlessPassword
         } else if mentions(&["NOAUTH", "WRONGPASS", "invalid password"]) {
             ConnectionOutcome::LoginRefused
         } else if error.starts_with("READONLY") {
             ConnectionOutcome::ReadOnly
-        } else if is_logged_in && !error.contains("'select'") {
-            // Only the test's own write failed. A refused `SELECT` would affect the application.
+        } else if failed_after_login && !error.contains("'select'") {
+            // The connection and the login worked, and only the test's own write was refused, for
+            // example by an ACL that limits the keys. A refused `SELECT` is different, because the
+            // application needs that command too.
             return Self::new(ConnectionOutcome::Works);
         } else if is_unresolved(error) {
             ConnectionOutcome::Unresolved
@@ -110,13 +115,14 @@ impl DialOutcome {
         } else {
             ConnectionOutcome::Refused
         };
-        Self { result: reach, reason: Some(error.clone()) }
+        Self { result, reason: Some(error.clone()) }
     }
 }
 
 impl SurvivalRun {
-    /// Records an attempt for each connection that has not failed yet. Leaves out the connections
-    /// to a Redis with old settings, which exist only during an upgrade.
+    /// Tries each connection that has not failed yet, and records the attempts. Leaves out those
+    /// that exist only during an upgrade, between a client with new settings and a Redis with old
+    /// ones.
     pub(crate) async fn try_connections(&self) -> Result {
         let is_selected = |connection: &AppConnection| connection.outdated != Some(Outdated::Redis);
         self.try_selected_connections(&self.plan.usage.connections, is_selected).await
@@ -132,7 +138,7 @@ impl SurvivalRun {
 
         // A Job may create the ACL user of a connection, so wait for all Jobs first.
         if selected.iter().any(|selected| logs_in_as_named_user(&selected.plan)) {
-            self.await_jobs(|_| true).await?;
+            self.await_jobs(|_any_job| true).await?;
         }
         let clients = self.start_labelled_clients(&selected).await?;
 
@@ -183,13 +189,17 @@ impl SurvivalRun {
         Ok(selected)
     }
 
-    /// Whether the client asks the Sentinels for a master that they monitor, but that belongs to
-    /// another deployment.
+    /// Whether the connection goes through Sentinels to a master that is not under test. For
+    /// example, the same Sentinels monitor `cache` and `queue`, this run tests `cache`, and the
+    /// client asks for `queue`.
+    ///
+    /// A name that no Sentinel monitors does not count. That is a mistake, which the attempt should
+    /// show.
     fn asks_for_another_master(&self, dial: &Dial) -> bool {
         let Via::Sentinels { master: Some(name), .. } = &dial.via else { return false };
+        let is_under_test = self.deployment.monitored_names.contains(name);
         let mut monitors = self.plan.roles.sentinels.iter().flat_map(|sentinel| &sentinel.monitors);
-        !self.deployment.monitored_names.contains(name)
-            && monitors.any(|monitor| monitor.name == *name)
+        !is_under_test && monitors.any(|monitor| monitor.name == *name)
     }
 
     /// Builds the endpoints that the application would use, or finds why they cannot be tried.
@@ -199,6 +209,8 @@ impl SurvivalRun {
             return Ok(DialPlan::Impossible(reason));
         }
 
+        // Start from the endpoint that the test itself uses, which has its TLS settings. Then put
+        // in the application's login, database and hosts.
         let test_endpoint = self.deployment.endpoint(&self.master())?;
         let mut redis_endpoint = with_login(test_endpoint, &dial.login).database(dial.database);
         if !dial.tls {
@@ -242,7 +254,8 @@ impl SurvivalRun {
         }
 
         let server = self.plan.set.get(&dial.server);
-        if server.is_none_or(|server| !self.plan.can_run(server)) {
+        let can_server_run = server.is_some_and(|server| self.plan.can_run(server));
+        if !can_server_run {
             return Ok(Some("an image of the workload behind its Service is not available"));
         }
 
@@ -322,8 +335,10 @@ impl SurvivalRun {
                 };
                 self.try_connection(client, connection, dial, endpoints, began_ms).await
             }
+            // The connection leads to a Redis outside the manifests.
             _ if connection.is_external => Ok(DialOutcome::new(ConnectionOutcome::External)),
             DialPlan::Impossible(reason) => Ok(DialOutcome::not_tried(reason)),
+            // The manifests alone show that the connection cannot work.
             DialPlan::NoDial if connection.fault.is_some() => {
                 Ok(DialOutcome::new(ConnectionOutcome::Faulty))
             }
@@ -340,6 +355,7 @@ impl SurvivalRun {
     ) -> ConnectionAttempt {
         let connection = selected.connection;
         let redactor = &self.plan.redactor;
+        // `unknown` says why the manifests do not show whether the connection works.
         let reason = outcome.reason.or_else(|| connection.unknown.clone());
         ConnectionAttempt {
             connection: selected.index,
@@ -363,7 +379,8 @@ impl SurvivalRun {
         endpoints: &[Endpoint],
         began_ms: u64,
     ) -> Result<DialOutcome> {
-        // The failure that the manifests predict even without an event.
+        // `fault` is a failure that the manifests alone predict. One that would show only after a
+        // restart or a failover does not count here.
         let predicted_fault = connection
             .fault
             .as_ref()
@@ -399,10 +416,15 @@ impl SurvivalRun {
             ConnectionOutcome::Works if predicted_fault == Some(ConnectionFaultKind::Blocked) => {
                 SETTLING_MS
             }
+            // Waiting changes neither of these.
             ConnectionOutcome::Works | ConnectionOutcome::NeedlessPassword => 0,
+            // The manifests predict a failure, and it has happened.
             _ if predicted_fault.is_some() => 0,
+            // A hook may still be creating the user.
             ConnectionOutcome::LoginRefused => SETTLING_MS,
+            // A Service may still lead to a replica for a moment.
             ConnectionOutcome::ReadOnly if dial.via != Via::Proxy => SETTLING_MS,
+            // Any other failure gets as long as a pod needs to become ready.
             _ => self.timeouts.margin_ms + self.timeouts.probes_ms,
         }
     }
@@ -414,14 +436,14 @@ impl SurvivalRun {
         predicted_fault: Option<ConnectionFaultKind>,
         dial: &Dial,
     ) -> Option<&'static str> {
-        let lacks_job = self.plan.set.of_kind("Job").any(|job| !self.plan.can_run(job));
+        let has_unrunnable_job = self.plan.set.of_kind("Job").any(|job| !self.plan.can_run(job));
         match result {
             ConnectionOutcome::LoginRefused | ConnectionOutcome::NeedlessPassword
                 if dial.login == ClientLogin::TestCredentials =>
             {
                 Some("the login of the test does not work there")
             }
-            ConnectionOutcome::LoginRefused if lacks_job && predicted_fault.is_none() => {
+            ConnectionOutcome::LoginRefused if has_unrunnable_job && predicted_fault.is_none() => {
                 Some("a Job that may create its user cannot run here")
             }
             ConnectionOutcome::Unresolved if dial.pod.is_some() && predicted_fault.is_none() => {
@@ -443,6 +465,8 @@ impl SurvivalRun {
         // `NOBODYS` is the name of a key that never exists.
         let missing_key = format!("{prefix}{NOBODYS}");
 
+        // A Service picks a pod for each new connection. If it may also pick a replica, one
+        // successful write proves little.
         let writes_to_one_service = dial.writes && dial.via == Via::Service && endpoints.len() == 1;
         let may_reach_replica = writes_to_one_service && self.view().replicas().next().is_some();
         let samples = if may_reach_replica { SERVICE_SAMPLES } else { 1 };
@@ -450,6 +474,7 @@ impl SurvivalRun {
         let mut first_failure = None;
         for endpoint in endpoints {
             let outcome = sample_endpoint(client, endpoint, &missing_key, samples).await?;
+            // The test always writes. `READONLY` is no failure for an application that only reads.
             let is_reader_at_replica =
                 outcome.result == ConnectionOutcome::ReadOnly && !dial.writes;
             if outcome.result == ConnectionOutcome::Works || is_reader_at_replica {

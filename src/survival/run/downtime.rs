@@ -22,7 +22,9 @@ use std::{
 };
 
 const RETENTION_POLICY: &str = "persistentVolumeClaimRetentionPolicy";
-/// A shell script whose arguments are the data directory and the names of the data files.
+/// A shell script that deletes the data files. `$0` is the data directory. `$1` to `$3` are the
+/// names of the snapshot, of the folder of append-only files, and of the append-only file before
+/// Redis 7.
 const REMOVE_SCRIPT: &str = r#"cd "$0" && rm -rf "./$1" "./$2" "./$3""#;
 
 impl SurvivalRun {
@@ -31,10 +33,10 @@ impl SurvivalRun {
     pub(crate) async fn stop_for(&self, duration: Duration) -> Result {
         let workloads: BTreeSet<&ObjectKey> =
             self.deployment.servers.iter().map(|server| &server.role.id.workload).collect();
-        // A DaemonSet has no replica count, and an operator would undo the change.
-        let unscalable = workloads
-            .iter()
-            .find(|key| key.kind == "DaemonSet" || self.plan.operator_resource().is_some());
+        // The pods are removed by scaling their workloads to zero. A DaemonSet has no replica
+        // count, and an operator that manages Redis would scale its workloads up again.
+        let has_operator = self.plan.operator_resource().is_some();
+        let unscalable = workloads.iter().find(|key| has_operator || key.kind == "DaemonSet");
         if let Some(key) = unscalable {
             return Err(SurvivalError::Untested(format!("{key} cannot be scaled to zero")));
         }
@@ -50,12 +52,14 @@ impl SurvivalRun {
             original_specs.push((key, original_spec));
         }
 
-        // Delete all pods at once. A StatefulSet would stop one pod after the other.
+        // Delete all pods at once, because a StatefulSet would stop one after the other. The map
+        // has each pod once, even if it runs both a Redis and a Sentinel.
         let pods_by_uid: BTreeMap<_, _> =
             members.iter().map(|member| (&member.uid, self.deployment.pod(member))).collect();
         let deletions = pods_by_uid.values().map(|pod| delete_if_present(target, &pod.json));
         self.poll_during(try_join_all(deletions)).await?;
 
+        // This is the outage itself.
         self.poll_for(duration).await?;
 
         // Bring the pods back.
@@ -74,7 +78,8 @@ impl SurvivalRun {
     /// Deletes the data files of every Redis and kills them all. A key that is written first and
     /// missing afterwards proves that the data is gone.
     pub(crate) async fn restart_empty(&self) -> Result {
-        // An existing cluster lacks this capability, and no data file may be deleted there.
+        // No data file may be deleted on a user's existing cluster. Such a cluster is recognised by
+        // its lack of this capability. The fault itself needs no storage class.
         self.target().capability(Capability::StorageClasses).await.map_err(explain_refusal)?;
 
         let client = &self.deployment.client;
@@ -84,6 +89,7 @@ impl SurvivalRun {
 
         let members: Vec<Member> = self.view().redis().map(|(member, _)| member.clone()).collect();
         self.delete_data_files(&members).await?;
+        // If the run watches whether applications reconnect, that check must know of the data loss.
         if let Some(listening) = &mut self.observation.borrow_mut().listening {
             listening.was_emptied = true;
         }
@@ -91,6 +97,7 @@ impl SurvivalRun {
         self.inject_fault(RedisFaultKind::Kill, &members).await?;
         let recovered = self.await_healthy_again(NO_STEADY_TIME).await?;
         if !recovered {
+            // The wait has recorded this for the verdict, and the marker key cannot be read.
             return Ok(());
         }
 

@@ -3,8 +3,7 @@
 //!
 //! An event is a kind of failure, such as `pod-deleted`, and consists of one or more injected
 //! faults. A `Member` is one running Redis or Sentinel container, and a `HealthView` is the state
-//! of all members at one poll. The observation is the run's record. In the record of a fault,
-//! `waits` means that Redis was down until the run restored the node or the pod.
+//! of all members at one poll. The observation is the run's record.
 
 use super::SurvivalRun;
 use crate::{
@@ -25,8 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a Sentinel in TILT mode may postpone an election. The mode lasts 30 s after each stall.
 const MAX_TILT_DELAY_MS: u64 = 90_000;
-/// How long to wait beyond the failure timeout if the Sentinels lack the votes for an election.
-/// This lets them log their attempt.
+/// How long to wait beyond the failure timeout (`down-after-milliseconds`) if too few Sentinels are
+/// left for an election. This lets them log their attempt.
 const LAST_VOTE_MS: u64 = 3000;
 /// How long to wait beyond the failure timeout if no replica can be promoted.
 const NO_ELECTION_MS: u64 = 1000;
@@ -43,7 +42,8 @@ impl SurvivalRun {
             && self.observation.borrow().before.problems.is_empty()
     }
 
-    /// Returns the master of the first shard.
+    /// Returns the master of the first shard. A shard is one master with the data that the run
+    /// writes to it.
     pub(crate) fn master(&self) -> Member {
         self.shards.borrow()[0].master.clone()
     }
@@ -90,7 +90,13 @@ impl SurvivalRun {
         observation.faults.push(fault);
     }
 
-    /// Reads or changes the record of the latest fault. Returns the default if there is no fault.
+    /// Returns a copy of the record of the latest fault, or an empty record if there is no fault.
+    fn latest_fault_record(&self) -> InjectedFault {
+        self.observation.borrow().faults.last().cloned().unwrap_or_default()
+    }
+
+    /// Calls `update` with the record of the latest fault, and returns its result. If there is no
+    /// fault, returns the default value instead.
     pub(crate) fn update_fault<T: Default>(
         &self,
         update: impl FnOnce(&mut InjectedFault) -> T,
@@ -102,13 +108,15 @@ impl SurvivalRun {
     pub(in crate::survival) async fn kill(&self, members: &[Member]) -> Result {
         let containers: BTreeSet<_> =
             members.iter().map(|member| self.deployment.container(member)).collect();
-        // Have the Compose containers start again, as `docker compose up` would.
+        // A killed Compose container may stay down. So first ask the target to start it again after
+        // its exit, as `docker compose up` would.
         self.order_restarts(members).await?;
 
         let kills = containers
             .iter()
             .map(|container| fault::kill_container(self.target(), container, Kill::Kill));
         self.poll_during(try_join_all(kills)).await?;
+        // Remember these processes, because the status of their pods may still show them as ready.
         self.deployment.ended_by_faults.borrow_mut().extend_from_slice(members);
         Ok(())
     }
@@ -132,8 +140,9 @@ impl SurvivalRun {
             .iter()
             .all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose));
         if is_graceful && are_compose_services {
-            // Compose creates a container only after the old one has gone, as the strategy
-            // `Recreate` of its Deployment does.
+            // A Compose service runs here as a Deployment. Deleting its pod would start the new one
+            // while the old one still shuts down, which Compose never does. A restart of the
+            // Deployment, which has the strategy `Recreate`, keeps the two apart.
             let restarts =
                 workloads.into_iter().map(|workload| fault::restart_workload(target, workload));
             try_join_all(restarts).await?;
@@ -159,7 +168,7 @@ impl SurvivalRun {
         let election = self.watch_election(old_master, began_ms).await?;
 
         let is_promoted = election.as_ref().is_some_and(|election| election.promoted.is_some());
-        let clients_wait = match &election {
+        let are_clients_still_failing = match &election {
             Some(election) if !is_promoted => {
                 self.client_problem(&election.view, began_ms).is_some()
             }
@@ -167,13 +176,15 @@ impl SurvivalRun {
         };
         self.update_fault(|fault| {
             fault.election = election;
-            fault.waits = clients_wait;
+            // `waits` means that Redis stays down until the run restores the node or the pod.
+            fault.waits = are_clients_still_failing;
         });
         Ok(is_promoted)
     }
 
-    /// Polls until a replica is promoted or the deadline passes. Returns `None` if the old master
-    /// restarts as master first.
+    /// Polls until a replica is promoted or the deadline passes, and returns the election, which
+    /// names the promoted replica if there is one. Returns `None` if no election was needed,
+    /// because the old master came back as master first.
     async fn watch_election(&self, old_master: &Member, began_ms: u64) -> Result<Option<Election>> {
         let before = self.view_at_latest_fault();
         let candidate_uids: Vec<&String> =
@@ -212,7 +223,7 @@ impl SurvivalRun {
 
     /// Returns the last view that was recorded before the latest fault began.
     fn view_at_latest_fault(&self) -> HealthView {
-        let fault_ms = self.update_fault(|fault| fault.at_ms);
+        let fault_ms = self.latest_fault_record().at_ms;
         let observation = self.observation.borrow();
         observation.views.iter().rfind(|view| view.at_ms <= fault_ms).cloned().unwrap_or_default()
     }
@@ -243,6 +254,8 @@ impl SurvivalRun {
             {
                 election.view = self.view();
             }
+            // `waits`: Redis is down for the clients until the run restores the old master.
+            // `stranded`: the reason why they did not switch to the new one.
             fault.waits = problem.is_some();
             fault.stranded = problem;
         });
@@ -252,7 +265,7 @@ impl SurvivalRun {
     /// Waits while a node is down, until its pods run on other nodes or turn out to be unable to.
     /// If the master's pod cannot move, waits for an election.
     pub(in crate::survival) async fn await_rescheduling(&self) -> Result {
-        let fault = self.update_fault(|fault| fault.clone());
+        let fault = self.latest_fault_record();
         let before = self.observation.borrow().view_before(&fault).cloned().unwrap_or_default();
         if self.await_other_nodes(&fault, &before).await? {
             return Ok(());
@@ -267,6 +280,7 @@ impl SurvivalRun {
                     self.await_clients().await?;
                 }
             }
+            // Nothing replaces the pods, so Redis stays down until the run restores the node.
             _ => self.update_fault(|fault| fault.waits = true),
         }
         Ok(())
@@ -296,11 +310,14 @@ impl SurvivalRun {
                 return Ok(Poll::Ready(true));
             }
 
-            let until_ms = members
+            // Wait for the slowest pod that is still starting. If none is, no replacement has been
+            // created, and it gets only a short time to appear.
+            let slowest_start_ms = members
                 .iter()
                 .filter(|member| !member.ready)
                 .map(|member| progress.member_deadline(member, &self.timeouts))
-                .max()
+                .max();
+            let until_ms = slowest_start_ms
                 .unwrap_or(progress.last_milestone_ms + self.timeouts.margin_ms / 2);
             let cannot_move = members.iter().any(|member| is_blocked_by_node_affinity(member));
             if cannot_move || view.at_ms > until_ms {
@@ -317,9 +334,12 @@ struct ElectionDeadline {
     timeouts: Timeouts,
     /// The old master had a replica.
     has_candidates: bool,
+    /// The start of the wait.
     began_ms: u64,
-    /// The start of the wait, or the last time that a Sentinel was in TILT mode.
+    /// The time from which the election is timed. It is `began_ms` at first, and moves on while a
+    /// Sentinel is in TILT mode, in which it starts no failover.
     counted_from_ms: u64,
+    /// The deadline. It is 0 until the first call of [`Self::extend`].
     until_ms: u64,
 }
 
@@ -354,6 +374,8 @@ fn has_restarted_as_master(old_master: &Member, view: &HealthView) -> bool {
 /// Whether every Sentinel sees the master as down, and needs more votes than there are Sentinels
 /// left.
 fn sentinels_lack_votes(old_master: &Member, before: &HealthView, view: &HealthView) -> bool {
+    // The voters are the Sentinels from before the fault. One in the old master's pod may have gone
+    // down with it, so it counts only if it still answers.
     let sentinel_in_old_pod_answers =
         view.sentinels().any(|(member, _)| member.uid == old_master.uid);
     let voters = before
@@ -361,7 +383,9 @@ fn sentinels_lack_votes(old_master: &Member, before: &HealthView, view: &HealthV
         .filter(|(member, _)| member.uid != old_master.uid || sentinel_in_old_pod_answers)
         .count() as u64;
 
-    view.monitors().next().is_some()
+    // A monitor is what one Sentinel reports about one master.
+    let has_monitors = view.monitors().next().is_some();
+    has_monitors
         && view
             .monitors()
             .all(|(_, monitor)| monitor.flags.contains("s_down") && monitor.votes_needed() > voters)

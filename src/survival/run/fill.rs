@@ -35,6 +35,9 @@ const KEYS_PER_OVERWRITE: u64 = 500;
 /// The resident memory of an empty Redis, in bytes. This part does not grow with the data.
 const EMPTY_RSS_BYTES: u64 = 8 << 20;
 
+/// The `copied_bytes` for [`SurvivalRun::record_memory`] at a poll at which no save has just ended.
+const NO_COPIED_BYTES: u64 = 0;
+
 /// Why filling ended.
 #[derive(Debug, PartialEq)]
 pub(in crate::survival) enum FillOutcome {
@@ -159,8 +162,9 @@ impl SurvivalRun {
         self.update_capacity(|capacity| {
             capacity.data_bytes = capacity.data_bytes.max(info.data_bytes());
             capacity.peak_memory_bytes = if capacity.predicted_for_bytes.is_some() {
-                // The data is only a sample, so scale the memory up to the full size. A prediction
-                // from a larger sample replaces an earlier one.
+                // The full data set is larger than a run may write, so Redis holds only a sample.
+                // Scale the memory up to the full size. A prediction from a larger sample replaces
+                // an earlier one.
                 Some(capacity.at_full_size(used_bytes.saturating_sub(EMPTY_RSS_BYTES)))
             } else {
                 // Cap the peak at the limit. Redis also counts the pages of its program, which the
@@ -180,18 +184,20 @@ impl SurvivalRun {
         let endpoint = self.deployment.endpoint(master)?;
         let step_bytes = (target_bytes / MIN_STEPS).min(MAX_STEP_BYTES);
         let mut evicted_at_start: Option<u64> = None;
-        let mut oom_reply: Option<String> = None;
+        let mut pending_oom_reply: Option<String> = None;
 
         // The closure runs at each poll. It returns `None` to go on, and `Some` with the outcome.
         let filling =
             self.poll_process_until(master, "Redis to fill", async |polled_master, info| {
-                self.record_memory(info, 0);
+                self.record_memory(info, NO_COPIED_BYTES);
 
+                // Redis counts evictions since its start, so the first poll sets the baseline.
                 let evicted = info.number("evicted_keys");
-                if evicted > *evicted_at_start.get_or_insert(evicted) {
+                let baseline = *evicted_at_start.get_or_insert(evicted);
+                if evicted > baseline {
                     return Ok(Some(FillOutcome::Evicting));
                 }
-                if let Some(reply) = oom_reply.take() {
+                if let Some(reply) = pending_oom_reply.take() {
                     return Ok(Some(FillOutcome::Refused(reply)));
                 }
                 if info.data_bytes() >= target_bytes {
@@ -206,17 +212,20 @@ impl SurvivalRun {
                     Some(reply) if is_unavailable(&reply) => {
                         Err(SurvivalError::Untested(format!("Redis cannot be filled: {reply}")))
                     }
-                    // The next poll shows whether Redis has evicted keys first.
+                    // Redis may have evicted keys before it refused a write, and the outcome must
+                    // then be `Evicting`. Only the next `INFO` shows that, so keep the reply.
                     Some(reply) if reply.starts_with("OOM") => {
-                        oom_reply = Some(reply);
+                        pending_oom_reply = Some(reply);
                         Ok(None)
                     }
-                    Some(reply) if !reply.starts_with("LOADING") => {
-                        Ok(Some(FillOutcome::Refused(reply)))
-                    }
-                    _ => Ok(None),
+                    // Redis is loading its data, so try again.
+                    Some(reply) if reply.starts_with("LOADING") => Ok(None),
+                    Some(reply) => Ok(Some(FillOutcome::Refused(reply))),
+                    None => Ok(None),
                 }
             });
+
+        // The polling has no outcome if the Redis process ends first.
         Ok(filling.await?.unwrap_or(FillOutcome::Ended))
     }
 
@@ -227,6 +236,8 @@ impl SurvivalRun {
             .view()
             .replicas_of(master)
             .any(|(_, replica)| replica.offset + MAX_BUFFERED_BYTES < master_offset);
+        // If writes to the append-only file fail, as on a full disk, waiting would not empty its
+        // buffer.
         let file_lags = info.number("aof_buffer_length") > MAX_BUFFERED_BYTES
             && info.has_value("aof_last_write_status", "ok");
         info.is_saving() || replica_lags || file_lags
@@ -236,12 +247,14 @@ impl SurvivalRun {
     async fn write_batches(&self, endpoint: &Endpoint, bytes: u64) -> Result<Option<String>> {
         let first = self.filled_batches.get();
         let batches = first..first + bytes.div_ceil(BATCH_BYTES);
+        // `fill` either writes the keys, as here, or only counts those that exist.
         let only_count = false;
         let tally =
             self.deployment.client.fill(endpoint, &self.fill_prefix(), batches, only_count).await?;
         self.set_batches(first + tally.acknowledged / KEYS_PER_BATCH);
 
-        // A broken connection has no error code. The next poll shows why it broke.
+        // `refused` also lists broken connections, which have no error code. Those are ignored
+        // here, because the next poll shows why the connection broke.
         Ok(tally.refused.into_keys().find(|reply| has_error_code(reply)))
     }
 
@@ -252,6 +265,8 @@ impl SurvivalRun {
         let freed_batches = scale(batches, FREED_PERCENT, 100).max(MIN_FREED_BATCHES);
         let kept_batches = batches.saturating_sub(freed_batches);
 
+        // One `DEL` deletes a whole batch. The client fills in each batch number from `from` to
+        // `to`. In key names, those numbers start at `FIRST_BATCH`.
         let mut args = vec!["DEL".to_owned()];
         args.extend((0..KEYS_PER_BATCH).map(|index| self.fill_key_template(index)));
         let deletion = Load {
@@ -272,26 +287,30 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Makes Redis save and waits for the end. With `overwrites`, keys all over the data set are
-    /// overwritten meanwhile. Returns `None` if the Redis process ends.
+    /// Makes Redis save and waits for the end. With `overwrites_keys`, keys all over the data set
+    /// are overwritten meanwhile, so that the kernel must copy memory pages as it does under real
+    /// traffic. Returns `None` if the Redis process ends.
     pub(in crate::survival) async fn save(
         &self,
         master: &Member,
         kind: SaveKind,
-        overwrites: bool,
+        overwrites_keys: bool,
     ) -> Result<Option<SaveResult>> {
         let endpoint = self.deployment.endpoint(master)?;
-        let mut started: Option<SaveStart> = None;
-        let mut overwritten = 0;
+        let mut save_start: Option<SaveStart> = None;
+        let mut overwritten_count = 0;
 
+        // The closure runs at each poll. It returns `None` to go on, and `Some` with the result.
         self.poll_process_until(master, "Redis to save", async |_, info| {
+            // Redis saves in a child process, so this clock measures the save.
             let children_cpu_ms = info.cpu_ms("_children");
-            // The first polls start the save. The later ones wait for its end.
-            let Some(start) = started else {
+
+            // Each poll requests the save until Redis starts it. The later polls wait for its end.
+            let Some(start) = save_start else {
                 match self.request_save(&endpoint, kind).await? {
                     SaveReply::Started => {
                         let at_ms = self.deployment.now_ms();
-                        started = Some(SaveStart { at_ms, children_cpu_ms });
+                        save_start = Some(SaveStart { at_ms, children_cpu_ms });
                     }
                     SaveReply::Failed => {
                         return Ok(Some(SaveResult { succeeded: false, cpu_ms: 0 }));
@@ -308,15 +327,17 @@ impl SurvivalRun {
                     cpu_ms: children_cpu_ms.saturating_sub(start.children_cpu_ms),
                 }));
             }
-            self.record_memory(info, 0);
+            self.record_memory(info, NO_COPIED_BYTES);
 
             // One write is due each millisecond, up to the limit for a data set of this size.
             let elapsed_ms = self.deployment.now_ms() - start.at_ms;
             let due_writes = elapsed_ms.min(self.filled_keys() / KEYS_PER_OVERWRITE);
-            if overwrites && due_writes > overwritten {
-                self.overwrite_batches(&endpoint, overwritten..due_writes).await?;
-                overwritten = due_writes;
-                self.update_capacity(|capacity| capacity.writes_during_save = Some(overwritten));
+            if overwrites_keys && due_writes > overwritten_count {
+                self.overwrite_batches(&endpoint, overwritten_count..due_writes).await?;
+                overwritten_count = due_writes;
+                self.update_capacity(|capacity| {
+                    capacity.writes_during_save = Some(overwritten_count);
+                });
             }
             Ok(None)
         })
@@ -362,6 +383,7 @@ impl SurvivalRun {
 
         let endpoint = self.deployment.endpoint(master)?;
         let prefix = self.fill_prefix();
+        // In this mode `fill` writes nothing, and `acknowledged` is the number of keys that exist.
         let only_count = true;
         let tally = self.deployment.client.fill(&endpoint, &prefix, 0..batches, only_count).await?;
 

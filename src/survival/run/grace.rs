@@ -45,7 +45,9 @@ impl PodSighting {
         }
         self.terminating_ms.get_or_insert(at_ms);
 
-        // After the deadline, the containers that are killed together end one by one.
+        // Only polls before the deadline count. At the deadline, `redis` and a sidecar may be
+        // killed together, but their exits are reported one by one. A later poll would blame only
+        // the last.
         let is_before_deadline = self.terminating_for(at_ms) < self.grace.max(MIN_GRACE);
         let containers = containers_that_delay_termination(pod);
         if is_before_deadline && !containers.is_empty() {
@@ -60,22 +62,32 @@ impl PodSighting {
         Duration::from_millis(until_ms.saturating_sub(since_ms))
     }
 
-    /// Returns the pod name and container name of each container that was seen to run until the end
-    /// of the grace period. Returns `None` if the pod ended in time, or if only a gap between polls
-    /// suggests otherwise.
+    /// Decides whether a pod that is now gone was overdue. `fault_ms` is when the fault began, and
+    /// `gone_ms` is when the pod was found to be gone.
     ///
-    /// `fault_ms` is when the fault began, and `gone_ms` is when the pod was found to be gone.
+    /// Returns `None` if the pod was not overdue, or if the polls do not prove it. Otherwise
+    /// returns the pod name and container name of each container that ran until the end of the
+    /// grace period. That list is empty if no container can be blamed.
     fn overdue_containers(self, fault_ms: u64, gone_ms: u64) -> Option<Vec<(String, String)>> {
         let earliest_deletion_ms = self.serving_ms.max(fault_ms);
         let longest_possible_termination =
             Duration::from_millis(gone_ms.saturating_sub(earliest_deletion_ms));
-        let seen_terminating_for = self.terminating_for(self.last_seen_ms);
-        let has_ended_in_time = longest_possible_termination < self.grace;
-        if has_ended_in_time || seen_terminating_for + MIN_GRACE < self.grace / 2 {
+        if longest_possible_termination < self.grace {
             return None;
         }
 
-        // A container is blamed only if a poll saw it running close to the deadline.
+        // A gap between polls proves nothing. A pod that was seen terminating once, and was gone at
+        // the next poll 40 s later, may have ended at once. So it must have been seen terminating
+        // for about half of its grace period.
+        let seen_terminating_for = self.terminating_for(self.last_seen_ms);
+        if seen_terminating_for + MIN_GRACE < self.grace / 2 {
+            return None;
+        }
+
+        // A container is blamed only if a poll saw it running close to the deadline: in the last 4
+        // s, as after 26 s of 30 s. For a short grace period it must be in the second half, and
+        // after at least 1 s. If all containers ended earlier, the kubelet was slow to remove the
+        // pod.
         let close_to_deadline =
             self.grace.saturating_sub(2 * MIN_GRACE).max(self.grace / 2).max(MIN_GRACE / 2);
         if self.terminating_for(self.blocking_ms) < close_to_deadline {
@@ -112,11 +124,13 @@ impl SurvivalRun {
             sighting.update(&pod.json, member.terminating, view.at_ms);
         }
 
+        // A pod that this poll did not see is gone.
         let (present, gone): (PodSightings, PodSightings) = std::mem::take(&mut *sightings)
             .into_iter()
             .partition(|(_, sighting)| sighting.last_seen_ms == view.at_ms);
         *sightings = present;
 
+        // The grace period matters only for an event in which Redis gets SIGTERM.
         let is_graceful =
             self.observation.borrow().event.is_some_and(|event| event.spec().graceful);
         if !is_graceful {

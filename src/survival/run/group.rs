@@ -44,8 +44,9 @@ pub(crate) fn peers<'r>(
         }
     }
 
-    // A Cluster needs no Sentinels. So Sentinels that do not name it as their master belong to
-    // another Redis, if there is one that is no Cluster.
+    // Any Sentinel may belong to an ordinary Redis. A Redis Cluster needs no Sentinels, so it
+    // leaves them to an ordinary Redis nearby, if there is one. It then takes only those that run
+    // in its pod or name it as their master.
     let mut nearby = roles.redis.iter().filter(|other| reaches_namespace(&other.server, namespace));
     let takes_any_sentinel = !redis.is_cluster() || nearby.all(roles::Redis::is_cluster);
     for sentinel in &roles.sentinels {
@@ -58,8 +59,10 @@ pub(crate) fn peers<'r>(
 
     // Drop the servers without pods, and those in an unrelated namespace.
     candidates.retain(|(server, _)| {
-        server.replicas != Some(0)
-            && (reaches_namespace(server, namespace) || redis.server.names_as_master(server))
+        let has_pods = server.replicas != Some(0);
+        let is_related =
+            reaches_namespace(server, namespace) || redis.server.names_as_master(server);
+        has_pods && is_related
     });
     candidates.insert(0, (&redis.server, false));
     candidates
@@ -91,7 +94,8 @@ pub(crate) fn why_event_cannot_happen(
     None
 }
 
-/// Returns the peers that can run on this target.
+/// Returns the Redis under test and its peers, except those whose image is not available on the
+/// test cluster.
 pub(super) fn servers(plan: &SurvivalPlan) -> Vec<Rc<DeployedServer>> {
     let embedded_sentinel = sentinel_in_same_container(plan);
     let mut candidates = plan.operated_servers().unwrap_or_else(|| peers(&plan.roles, &plan.redis));
@@ -136,7 +140,8 @@ fn sentinel_in_same_container(plan: &SurvivalPlan) -> Option<roles::Server> {
     let starts_sentinel = roles::server_commands(&script)
         .iter()
         .any(|command| command.runs == roles::StartedProgram::Sentinel);
-    if !starts_sentinel || !plan.roles.sentinels.is_empty() {
+    let has_sentinel_containers = !plan.roles.sentinels.is_empty();
+    if has_sentinel_containers || !starts_sentinel {
         return None;
     }
 
@@ -158,6 +163,7 @@ impl SurvivalPlan {
             exporters.iter().any(|exporter| exporter.id.workload == key && exporter.id.name == name)
         };
 
+        // `without_program` lists the containers whose image is not available.
         self.applied
             .without_program
             .iter()
@@ -169,6 +175,7 @@ impl SurvivalPlan {
     /// init container. `None` if the container can run.
     pub(crate) fn missing_image(&self, id: &roles::ContainerId) -> Option<&str> {
         let workload = Workload::of(self.set.get(&id.workload)?)?;
+        // The container needs its own image, and those of the init containers that it waits for.
         let mut needed = workload
             .containers()
             .filter(|container| self.roles.is_awaited(container) || container.name() == id.name);
@@ -225,8 +232,9 @@ fn seconds_until_ready(container: &Container) -> u64 {
 }
 
 impl SurvivalRun {
-    /// Reads how many pods each workload asks for, and which workloads follow a replica. The count
-    /// comes from the live object, because an earlier step may have scaled it.
+    /// Updates `self.expected`, the shape of the healthy deployment: how many pods each workload
+    /// asks for, and which workloads follow a replica. The count comes from the live object,
+    /// because an earlier step may have scaled it.
     pub(super) async fn expect_pods(&mut self) -> Result {
         self.expected.chained_replicas = self.plan.roles.chained_replicas();
         self.expected.pods.clear();
@@ -266,8 +274,11 @@ impl SurvivalRun {
         self.plan.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.replicates)
     }
 
-    /// Returns the workloads that were expected to be in the same Cluster as the Redis under test,
-    /// and so to share its result, but have not joined that Cluster.
+    /// Returns the workloads that were expected to join the Redis Cluster under test, but have not.
+    ///
+    /// If the manifests spread one Cluster over several workloads, only one of them is tested. The
+    /// others, which `sharing_result` lists, get its result. That is wrong for one that never
+    /// joined.
     pub(super) fn nodes_outside_cluster(&self) -> Vec<String> {
         if !self.plan.redis.is_cluster() {
             return Vec::new();
@@ -284,9 +295,9 @@ impl SurvivalRun {
             .collect()
     }
 
-    /// If the Redis under test has become a replica in its Cluster, tests a master that shares its
-    /// result instead. That master becomes the first of the servers, which is the one that events
-    /// hit.
+    /// If the Redis under test has become a replica in its Cluster, tests another workload of that
+    /// Cluster instead, one that runs a master. That workload becomes the first of the servers,
+    /// which is the one that events hit.
     pub(super) fn prefer_master(&mut self) {
         let view = self.view();
         let servers = &mut self.deployment.servers;
@@ -305,8 +316,8 @@ impl SurvivalRun {
 
     /// Leaves out the peers that turned out to belong to another Redis.
     pub(super) fn drop_unrelated(&mut self) -> Result {
-        // The servers of one custom resource belong together, also before the operator has linked
-        // them.
+        // With an operator, all candidates come from one custom resource. They belong together and
+        // have one master, even if the operator has not linked them yet.
         if self.plan.operator_resource().is_some() {
             self.expected.masters = Some(1);
             return Ok(());
@@ -324,19 +335,23 @@ impl SurvivalRun {
             group.push(others.remove(index));
         }
 
-        // `group[0]` is the Redis under test. It cannot be tested if its master is elsewhere.
-        if let Some((_, replica)) = view.replicas().find(|(member, _)| group[0].runs(member))
-            && !runs_master(&group[0], &view)
-            && is_orphan(&group[0], candidates, &view)
+        // The Redis under test cannot be tested if it is only a replica of a master outside the
+        // manifests, as with `replicaof redis.example.com 6379`.
+        let tested = &group[0];
+        if let Some((_, replica)) = view.replicas().find(|(member, _)| tested.runs(member))
+            && !runs_master(tested, &view)
+            && is_orphan(tested, candidates, &view)
         {
-            let workload = &group[0].role.id.workload;
+            let workload = &tested.role.id.workload;
             let host = replica.follows.as_deref().unwrap_or_default();
             return Err(SurvivalError::Untested(format!(
                 "no pod takes writes: {workload} follows {host}, which is not in these manifests"
             )));
         }
 
-        // A broken Sentinel or replica counts for the Redis that it was probably meant for.
+        // A Sentinel or replica with a misspelt master is linked to nothing, and dropping it would
+        // hide that mistake. It was probably meant for this Redis if this one already has several
+        // members, or is the only master.
         let has_several_members = members_of_group(&group, &view).len() > 1;
         let is_only_master = !others.iter().any(|other| runs_master(other, &view));
         if has_several_members || is_only_master {
@@ -347,14 +362,15 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Whether the server is a Sentinel or replica that has no master, neither in the manifests nor
-    /// outside them.
+    /// Whether the server is a Sentinel or replica that has no master at all: it depends on no
+    /// candidate, names no Redis of the manifests, and has no working link to a master elsewhere.
     fn is_broken_follower(&self, server: &DeployedServer, view: &HealthView) -> bool {
         let is_follower = server.is_sentinel || self.replicates(&server.role);
-        if !is_follower || !is_orphan(server, &self.deployment.servers, view) {
+        if !is_follower {
             return false;
         }
-        if runs_master(server, view) {
+        let depends_on_a_candidate = !is_orphan(server, &self.deployment.servers, view);
+        if depends_on_a_candidate || runs_master(server, view) {
             return false;
         }
 
@@ -362,6 +378,7 @@ impl SurvivalRun {
             self.plan.roles.redis.iter().any(|redis| server.role.names_as_master(&redis.server));
         let follows_a_master =
             view.replicas().any(|(member, redis)| server.runs(member) && redis.link_up);
+        // A Sentinel adds flags such as `s_down` to a master that it cannot reach.
         let monitors_a_master = view
             .monitors()
             .any(|(member, monitor)| server.runs(member) && monitor.flags == "master");
@@ -405,6 +422,8 @@ fn runs_master(server: &DeployedServer, view: &HealthView) -> bool {
 }
 
 /// Whether the server depends on one of the group, or a Redis of the group depends on the server.
+///
+/// A Sentinel of the group adds no server. It may also monitor an unrelated master.
 fn is_linked(server: &DeployedServer, group: &[Rc<DeployedServer>], view: &HealthView) -> bool {
     group.iter().any(|other| {
         depends_on(server, other, view) || (!other.is_sentinel && depends_on(other, server, view))

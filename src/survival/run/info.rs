@@ -37,8 +37,9 @@ impl InfoReply {
         replies::field(&self.0, name) == Some(value)
     }
 
-    /// Returns user plus system CPU time: of Redis itself if `suffix` is empty, and of its child
-    /// processes if it is `_children`.
+    /// Returns the sum of the fields `used_cpu_user{suffix}` and `used_cpu_sys{suffix}`. With an
+    /// empty suffix, that is the CPU time of Redis itself. With `_children`, it is that of its
+    /// child processes.
     pub(in crate::survival) fn cpu_ms(&self, suffix: &str) -> u64 {
         let total: Duration = ["user", "sys"]
             .into_iter()
@@ -90,10 +91,12 @@ impl SurvivalRun {
         Ok(reply.text().map(InfoReply))
     }
 
-    /// Records and returns the memory limits of the first master. Fails on a target where nothing
-    /// may be filled.
+    /// Starts the event's measurements with the memory limits of the first master, and returns
+    /// them. Fails on a cluster whose nodes are not on this machine, because the run may not fill
+    /// those.
     pub(in crate::survival) async fn read_limits(&self) -> Result<Capacity> {
-        // Only the error matters here: `room` fails if the nodes are not on this machine.
+        // `room` measures the free memory and disk space. It is called only because it fails on
+        // such a cluster.
         self.target().room().await?;
 
         let master = self.master();
@@ -161,13 +164,15 @@ impl SurvivalRun {
             let polled = view.members.iter().find(|other| {
                 other.uid == member.uid && other.container == member.container && !other.is_sentinel
             });
+            // The process has ended if its container is gone or has restarted.
             let Some(current) = polled.filter(|polled| !polled.is_restart_of(member)) else {
                 let exit = polled.and_then(|restarted| restarted.last_exit.clone());
                 self.update_capacity(|capacity| capacity.exit = exit);
                 return Ok(Poll::Ready(None));
             };
 
-            // A restart shows in the pod's status only after the new process has answered.
+            // A new process may answer before the pod's status shows the restart. Ignore its
+            // `INFO`, which `step` would take for that of the old process.
             let info = self.info(member).await?.filter(|info| is_from_process(info, member));
             if let Some(info) = &info
                 && let Some(result) = step(current, info).await?
@@ -182,8 +187,8 @@ impl SurvivalRun {
                 )));
             }
 
-            // Polls slow down while this text stays the same. The size keeps them frequent while
-            // the data grows.
+            // `watch` polls less and less often while the description of the wait stays the same.
+            // Putting the data size into it keeps the polls frequent while the data grows.
             let data_mib = info.map_or(0, |info| info.data_bytes() >> 20);
             Ok(self.keep_waiting(format!("{awaited} ({data_mib} MiB)"), until_ms))
         })

@@ -5,8 +5,7 @@
 //! stopped node does not, so the run keeps each as a [`LastingFault`] until it is healed.
 //!
 //! A victim is a `Member`: one running Redis or Sentinel container. A link is one direction of the
-//! network between two pods. The proof of a cut is a `PING` that gets no answer (`Canary::Lost`)
-//! where it got one before (`Canary::Heard`).
+//! network between two pods.
 
 use super::SurvivalRun;
 use crate::{
@@ -30,7 +29,8 @@ const PING_LIMITS: Limits = Limits { connect_ms: 1000, answer_ms: 1000 };
 /// another one is ready, and a single pod has no other to wait for.
 const SINGLE_POD_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The servers that a fault hits.
+/// The role by which a step names the servers that a fault hits. [`SurvivalRun::choose_victims`]
+/// finds the members that have it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Victim {
     /// The same members that an event hits: see [`SurvivalRun::victims`].
@@ -90,7 +90,8 @@ impl RedisFaultKind {
     }
 }
 
-/// A connection that shows whether links are cut.
+/// A connection that shows whether links are cut, also called the witness of the cut. The proof is
+/// a `PING` over it that gets no answer (`Canary::Lost`) where it got one before (`Canary::Heard`).
 pub(crate) struct LinkCheck {
     /// The container that sends `PING`; `None` for the client pod.
     from: Option<ContainerRef>,
@@ -131,7 +132,9 @@ pub(super) enum RestartBarrier {
     Container(ContainerRef),
 }
 
-/// Sends PING from within a container. Any output counts as an answer, even an error.
+/// Sends `PING` from within a container. Returns `Canary::Lost` only if nothing comes back within a
+/// second. An error such as `NOAUTH` also shows that packets get through, so any output counts as
+/// `Canary::Heard`.
 pub(crate) async fn ping_from(
     target: &dyn Target,
     from: &ContainerRef,
@@ -165,6 +168,8 @@ impl SurvivalRun {
                 if !victims.is_empty() {
                     return Ok(victims);
                 }
+                // Those pods are gone or terminating, for example after an earlier fault. Take any
+                // other pod of the Redis under test.
                 running.find(|member| self.server_under_test().runs(member))
             }
             Victim::Master => {
@@ -198,6 +203,7 @@ impl SurvivalRun {
         self.start_recording_roles(&view).await?;
 
         let mut observation = self.observation.borrow_mut();
+        // The result of an earlier wait for recovery is out of date once a new fault begins.
         observation.after = None;
         if let Some(event) = equivalent_event {
             observation.set_event(event);
@@ -269,7 +275,8 @@ impl SurvivalRun {
 
     /// Sends SIGTERM to one victim after the other, and records those that needed SIGKILL.
     async fn terminate(&self, victims: &[Member]) -> Result {
-        // Have the Compose containers start again, as `docker compose up` would.
+        // A stopped Compose container may stay down. So first ask the target to start it again
+        // after its exit, as `docker compose up` would.
         self.order_restarts(victims).await?;
 
         for victim in victims {
@@ -285,6 +292,7 @@ impl SurvivalRun {
                     fault.overdue.push((container.pod, container.container));
                 });
             }
+            // Remember this process, because the status of its pod may still show it as ready.
             self.deployment.ended_by_faults.borrow_mut().push(victim.clone());
         }
         Ok(())
@@ -314,6 +322,7 @@ impl SurvivalRun {
         let members: Vec<Member> =
             self.view().members.into_iter().filter(|member| member.node == victim.node).collect();
         self.begin_fault(&members, verb);
+        // `begin_fault` has described a fault of the pods. Reports must name their node instead.
         self.update_fault(|fault| {
             fault.what = format!("the node of {} {verb}", fault.pods.join(" and "));
         });
@@ -399,6 +408,7 @@ impl SurvivalRun {
         let began = Instant::now();
         let reply =
             self.deployment.client.command_within(&witness.to, &["PING"], PING_LIMITS).await?;
+        // A cut link drops packets, so only a timeout proves it. A quick error does not.
         let is_silent = began.elapsed() >= Duration::from_millis(PING_LIMITS.answer_ms)
             && !matches!(reply.answer, Answer::Value(_));
         Ok(if is_silent {
@@ -444,7 +454,7 @@ impl SurvivalRun {
 
     /// Heals every lasting fault, the latest first.
     pub(crate) async fn heal(&self) -> Result {
-        self.heal_where(|_| true).await
+        self.heal_where(|_any_fault| true).await
     }
 
     /// Restores the links that were cut. A frozen process stays frozen, and a node stays down.
@@ -469,6 +479,7 @@ impl SurvivalRun {
         for (victims, fault) in faults.into_iter().rev() {
             self.heal_one_fault(&victims, fault).await?;
         }
+        // The deployment may now recover, so the result of an earlier wait for that is out of date.
         self.observation.borrow_mut().after = None;
         Ok(())
     }

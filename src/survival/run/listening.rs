@@ -45,7 +45,7 @@ const DEFAULT_GRACE_S: u64 = 30;
 /// The number and the length of the log lines that are kept for each workload.
 const LOG_LINES: usize = 5;
 const LOG_LINE_CHARS: usize = 200;
-/// Errors that healthy clients get.
+/// The error codes that healthy clients get too, such as `NOSCRIPT` before they load a script.
 const HARMLESS_ERRORS: [&str; 6] = ["ASK", "BUSYGROUP", "ERR", "LOADING", "MOVED", "NOSCRIPT"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -85,8 +85,9 @@ impl ListeningWorkload {
 
     /// Returns by when the workload must listen for the first time.
     fn start_deadline(&self) -> u64 {
-        // The timeout starts when the pod was last seen running but not ready, and at the latest
-        // when its startup probe would fail.
+        // A workload cannot listen before it has started. So the timeout counts from the last
+        // sample in which it ran but was not ready yet (`Running`), or from 0 if there is none. It
+        // starts at the latest when the startup probe would fail.
         let last_unready = self
             .before
             .iter()
@@ -99,6 +100,8 @@ impl ListeningWorkload {
     }
 
     /// Returns by when the workload must listen again, counted from the recovery of Redis.
+    /// `wait_ms` is the time that it gets from its last restart, or from when its liveness probe
+    /// would have restarted it.
     fn recovery_deadline(&self, wait_ms: u64) -> u64 {
         // The times of the first samples that show one more restart than the sample before.
         let restarts_ms: Vec<u64> = self
@@ -109,6 +112,8 @@ impl ListeningWorkload {
             .take(RESTARTS_WITH_FULL_TIME)
             .collect();
 
+        // A crashed container that waits for its next start still gets a full timeout after that
+        // start. The time of the start is unknown, so allow for the longest back-off.
         let is_backing_off =
             self.after.last().is_some_and(|sample| sample.pods == SlowestPodState::BackingOff);
         if is_backing_off && restarts_ms.len() < RESTARTS_WITH_FULL_TIME {
@@ -141,7 +146,8 @@ impl ListeningWorkload {
             all_connections.iter().filter(|connection| is_from(connection, pods)).collect();
 
         // A connection that asks for jobs counts only if it is in a database that the workload used
-        // before the fault.
+        // before the fault. A client that reconnects without its `SELECT 2` waits in database 0,
+        // where its jobs never arrive.
         let job_connections =
             connections.iter().copied().filter(|connection| connection.asks_for_jobs());
         if phase == SamplingPhase::BeforeFault {
@@ -155,6 +161,7 @@ impl ListeningWorkload {
             self.wrong_database = Some(connection.database);
         }
 
+        // Keep the details with which a report explains why a workload does not listen.
         let statuses = || pods.iter().flat_map(ContainerStatus::long_running);
         self.last_exit =
             statuses().find_map(|status| status.exit().or(status.last_exit)).map(|exit| exit.code);
@@ -183,7 +190,8 @@ impl ListeningWorkload {
     }
 }
 
-/// Returns a number from a manifest, or `default`. The cap keeps later arithmetic from overflowing.
+/// Returns a number of seconds or a count from a manifest, or `default`. It is capped so that later
+/// arithmetic cannot overflow. Any large number would do as the cap, so its unit does not matter.
 fn number_or(value: &Value, default: u64) -> u64 {
     value.as_u64().unwrap_or(default).min(MAX_BACK_OFF_MS)
 }
@@ -202,7 +210,8 @@ fn seconds_until_failure(probe: &Value) -> u64 {
         + number_or(&probe["periodSeconds"], 10) * number_or(&probe["failureThreshold"], 3)
 }
 
-/// Whether the workload has begun to listen, or has a pod that is not ready and never restarted.
+/// Whether a workload that is not steady yet is visibly on its way. That is so if it has opened its
+/// first listening connections, or if it has a pod that is not ready and has never restarted.
 fn is_still_starting(sample: &ListeningSample) -> bool {
     let is_unready = matches!(sample.pods, SlowestPodState::Down | SlowestPodState::Running);
     sample.level.listens() || (is_unready && sample.restarts == 0)
@@ -268,6 +277,7 @@ impl SurvivalRun {
         .await;
         result?;
 
+        // Record whether any client has ever waited for a job, with a command such as `BLPOP`.
         let stats = self.send_to_every_redis(&["INFO", "commandstats"]).await?.unwrap_or_default();
         listening.served_pops =
             BLOCKING_POPS.iter().any(|command| stats.contains(&format!("cmdstat_{command}:")));
@@ -288,6 +298,7 @@ impl SurvivalRun {
         let is_node_lost = self.observation.borrow().event == Some(Event::NodeLost);
         let wait_ms = if is_node_lost { 2 * LISTEN_TIMEOUT_MS } else { LISTEN_TIMEOUT_MS };
         let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
+        // A worker must listen for `STEADY_MS` before that counts, so each deadline allows for it.
         let deadline_of = |listener: &ListeningWorkload| {
             limit_ms.unwrap_or_else(|| listener.recovery_deadline(wait_ms)) + STEADY_MS
         };
@@ -310,7 +321,9 @@ impl SurvivalRun {
         self.record_listening(listening).await
     }
 
-    /// Keeps a wait pending until the last of the deadlines, which count from `began_ms`.
+    /// Decides whether a polling loop goes on. `deadlines` has an entry for each workload that is
+    /// still awaited, counted from `began_ms`. Returns `Poll::Ready` if there is none, or if all
+    /// have passed.
     fn awaiting_last_listener<'l>(
         &self,
         goal: &str,
@@ -328,8 +341,10 @@ impl SurvivalRun {
         self.keep_waiting(format!("{} {goal}", listener.key().name), until_ms)
     }
 
-    /// Adds one sample to each listener. Returns an address that listens and belongs neither to a
-    /// listener nor to a Sentinel, if there is one.
+    /// Adds one sample to each listener.
+    ///
+    /// Also returns the address of any other client that listens, apart from Sentinels. Such a
+    /// client may be a worker that the run could not assign to its workload.
     async fn sample_listeners(
         &self,
         listeners: &mut [ListeningWorkload],
@@ -339,6 +354,7 @@ impl SurvivalRun {
         let client_list = match self.send_to_every_redis(&["CLIENT", "LIST"]).await? {
             Ok(client_list) => client_list,
             Err(NoAnswer::Silent) => {
+                // The list of servers may be out of date. Refresh it for the next sample.
                 self.poll().await?;
                 return Ok(None);
             }
@@ -362,7 +378,8 @@ impl SurvivalRun {
                 pods.extract_if(.., |pod| pod_belongs_to(pod, &key)).collect();
             if listener.unfinished_samples(phase).is_some() {
                 let sample = listener.take_sample(phase, at_ms, &own_pods, &connections);
-                // Taking the sample may have decided the result, so ask again.
+                // `take_sample` also updates the last exit code, which may decide the result. The
+                // sample is then not needed any more.
                 if let Some(samples) = listener.unfinished_samples(phase) {
                     samples.push(sample);
                 }
@@ -378,8 +395,9 @@ impl SurvivalRun {
         Ok(unknown.map(|connection| connection.ip.to_owned()))
     }
 
-    /// Sends the command to every Redis that no lasting fault affects, and concatenates the
-    /// replies. The inner error says why a Redis did not answer.
+    /// Sends the command to every Redis that no unhealed fault affects, and concatenates the
+    /// replies. The outer error is a failure of the test itself. The inner one says why a Redis did
+    /// not answer.
     pub(super) async fn send_to_every_redis(
         &self,
         command: &[&str],
@@ -390,7 +408,7 @@ impl SurvivalRun {
         for (member, _) in view.redis().filter(|(member, _)| !self.is_under_lasting_fault(member)) {
             let endpoint = self.deployment.endpoint(member)?;
             let request = self.deployment.client.command_within(&endpoint, command, POLL_TIMEOUTS);
-            // `drop` keeps this wait out of the progress display.
+            // `watched` passes reports of this wait to `drop`, so the progress display omits it.
             let reply = wait::watched(drop, request).await?;
             match (reply.text(), reply.answer) {
                 (Some(lines), _) => text.push_str(&lines),
@@ -455,8 +473,9 @@ impl SurvivalRun {
         }
         lines.extend(logs::read_current(self.target(), &container).await.lines);
 
-        // An image may have passwords that no manifest has. The whole log is kept in the evidence
-        // folder, so the redactor must learn the passwords from all its lines.
+        // An image may have passwords that no manifest has, and log them as in `PASSWORD=…` or in a
+        // URL. The whole log is kept in the evidence folder, so the redactor must learn the
+        // passwords from all its lines. `Redactor::object` is called for that effect alone.
         let settings: Vec<&str> = lines
             .iter()
             .flat_map(|line| line.split(' '))
@@ -473,13 +492,16 @@ impl SurvivalRun {
     }
 }
 
-/// Returns the error counts without harmless errors and without those of the run's own clients.
+/// Returns how often Redis has answered the applications with each error code that is not harmless.
+///
+/// Redis counts the errors of all clients together, and until the recovery the run's own clients
+/// got errors too. So the counts from that moment, `at_recovery`, are subtracted.
 fn application_errors(
     mut counts: BTreeMap<String, u64>,
     at_recovery: &BTreeMap<String, u64>,
 ) -> BTreeMap<String, u64> {
     for (code, count) in &mut counts {
-        // Until the recovery, the run's own clients got errors too, but never `NOGROUP`.
+        // The run's own clients never get `NOGROUP`, so all of those are the applications'.
         if code != "NOGROUP" {
             *count = count.saturating_sub(at_recovery.get(code).copied().unwrap_or(0));
         }

@@ -134,6 +134,8 @@ impl FollowedLogs {
                 }
                 Err(error) => tracing::debug!(%error, %container, "the log cannot be followed"),
             }
+            // Even a log that cannot be followed is listed, so that the next poll does not try
+            // again.
             self.followed.borrow_mut().push((id, receiver));
         }
     }
@@ -147,11 +149,13 @@ impl FollowedLogs {
     ) -> Vec<ContainerLog> {
         let mut logs: Vec<ContainerLog> =
             self.followed.borrow().iter().map(|(_, log)| log.borrow().clone()).collect();
-        // Logs are followed from the first client or fault on. Without any, no event has happened.
+        // Following starts with the first client or the first fault. So if no log is followed, as
+        // when Redis never started, all logs that are read below are from before any event.
         let before_event = logs.is_empty();
 
         let target = deployment.target.as_ref();
-        for member in view.members.iter().filter(|member| !member.node.is_empty()) {
+        let scheduled_members = view.members.iter().filter(|member| !member.node.is_empty());
+        for member in scheduled_members {
             let container = deployment.container(member);
             if member.restarts > 0 {
                 let previous = read_previous(target, &container).await;
@@ -161,6 +165,7 @@ impl FollowedLogs {
             update_or_add(&mut logs, ContainerLog { before_event, ..current });
         }
 
+        // A pod with both a Redis and a Sentinel must have its init containers read only once.
         let member_by_pod: BTreeMap<&String, &Member> =
             view.members.iter().map(|member| (&member.uid, member)).collect();
         for member in member_by_pod.into_values() {
@@ -180,7 +185,8 @@ fn update_or_add(logs: &mut Vec<ContainerLog>, log: ContainerLog) {
     }
 }
 
-/// Whether `newer` is from the same container as `known` and begins with the same lines.
+/// Whether `newer` is a later copy of the log `known`, and not the log after a restart. A log
+/// carries no id of its run, so this compares the first lines.
 fn is_same_run(known: &ContainerLog, newer: &ContainerLog) -> bool {
     let is_same_container = known.pod == newer.pod && known.container == newer.container;
     // Compare the whole head. A start script may print the same first lines each time, and only
@@ -189,7 +195,8 @@ fn is_same_run(known: &ContainerLog, newer: &ContainerLog) -> bool {
     is_same_container && !head.is_empty() && newer.lines.starts_with(head)
 }
 
-/// Returns the logs of the init containers in the member's pod, apart from Redis and Sentinel.
+/// Returns the logs of the init containers and native sidecars in the member's pod. Leaves out a
+/// sidecar that is itself a Redis or Sentinel, because its log is read as that of a member.
 async fn read_init_logs(
     deployment: &LiveDeployment,
     view: &HealthView,

@@ -91,7 +91,8 @@ const POLLS_PAST_DEADLINE: u32 = 3;
 const POLL_MS_PER_POD: u64 = 20;
 /// Added to the failure timeout, so that a member has time to notice a missing peer.
 const DETECTION_MARGIN_MS: u64 = 1000;
-/// The `steady_ms` of a wait that does not require the roles to stay the same for any time.
+/// A wait for health can also require that no server changes its role for some time, its
+/// `steady_ms`. This value requires no such time.
 const NO_STEADY_TIME: u64 = 0;
 
 /// A function that injects the faults of one event.
@@ -119,8 +120,10 @@ pub(crate) struct SurvivalPlan {
     pub(crate) path: PathBuf,
     /// The manifests are one chart or kustomization, so users cannot choose an order to apply them.
     pub(crate) is_applied_at_once: bool,
-    /// The other Redis containers in the manifests that share the result of this run.
+    /// The Redis containers that are not tested separately, and get the result of this run instead.
+    /// The other nodes of the same Redis Cluster are an example.
     pub(crate) sharing_result: Vec<roles::ContainerId>,
+    /// The manual steps that earlier runs took to start the same deployment.
     pub(crate) interventions: SharedInterventions,
 }
 
@@ -159,6 +162,7 @@ pub(crate) struct SurvivalRun {
     scenario_data: Cell<Option<ClientData>>,
     /// The faults that are not healed, each with its victims.
     lasting_faults: RefCell<Vec<(Vec<Member>, LastingFault)>>,
+    /// Times the recovery from the latest fault.
     pub(crate) tracker: RefCell<tracker::RunTracker>,
     /// The recording of the servers' roles that the client pod makes in the background. It is made
     /// only for a deployment with Sentinels.
@@ -171,7 +175,7 @@ pub(crate) struct SurvivalRun {
     started_writers: Cell<usize>,
     /// The batches of keys that filling has left in the first shard.
     filled_batches: Cell<u64>,
-    /// This run's share of the data budget.
+    /// This run's share of `--data-budget`, which limits how much data the runs write.
     budget_share: RefCell<Option<tokio::sync::SemaphorePermit<'static>>>,
     /// When the run first saw its Redis Cluster formed.
     cluster_formed_at_ms: Cell<u64>,
@@ -229,27 +233,35 @@ impl SurvivalRun {
         let mut progress = WaitProgress::at_start(&run.timeouts).with_time_limit(limit);
         run.expect_pods().await?;
 
-        if progress.fixed_deadline_ms.is_some() {
+        // The `limit` applies only to this first wait, for the pods to become ready.
+        if limit.is_some() {
             let blocks_readiness =
                 |problem: &HealthProblem| run.blocks_goal(WaitGoal::Ready, problem);
             let readiness = run.settle(&mut progress, NO_STEADY_TIME, blocks_readiness).await?;
-            // Some probes pass only on the master, or only once the cluster is formed.
-            let missed_limit = !readiness.problems.is_empty()
-                && !readiness.view.has_only_master_ready()
-                && readiness.view.topology() != RedisTopology::Cluster;
-            if missed_limit {
+            // Some probes pass only on the master, or only once the run has formed the Redis
+            // Cluster. Pods that are not ready are then no reason to give up.
+            let may_be_unready_by_design = readiness.view.has_only_master_ready()
+                || readiness.view.topology() == RedisTopology::Cluster;
+            let has_unready_pods = !readiness.problems.is_empty();
+            if has_unready_pods && !may_be_unready_by_design {
                 run.record_initial_state(readiness);
                 return Ok(run);
             }
             progress.fixed_deadline_ms = None;
         }
 
-        // Once the pods are up, the servers show which of them belong together.
+        // Wait until the pods are up, whatever the state of their replication.
         let is_pod_problem = |problem: &HealthProblem| problem.kind.is_pod_problem();
         let pods_up = run.settle(&mut progress, NO_STEADY_TIME, is_pod_problem).await?;
-        if run.plan.operator_resource().is_none() && Box::pin(run.form_cluster(&pods_up)).await? {
+        // Form a Redis Cluster if there is one to form, unless an operator does that. The deadlines
+        // of the later waits then count from now.
+        let has_operator = run.plan.operator_resource().is_some();
+        if !has_operator && Box::pin(run.form_cluster(&pods_up)).await? {
             progress.last_milestone_ms = run.deployment.now_ms();
         }
+
+        // The running servers show which of them belong together. That may change the list of
+        // servers, so the expected pods are read again.
         run.drop_unrelated()?;
         run.observation.get_mut().outside_cluster = run.nodes_outside_cluster();
         run.prefer_master();
@@ -265,7 +277,7 @@ impl SurvivalRun {
         }
 
         // Wait until no problem of any kind is left. This is the state before the event.
-        let before = run.settle(&mut progress, NO_STEADY_TIME, |_| true).await?;
+        let before = run.settle(&mut progress, NO_STEADY_TIME, |_any_problem| true).await?;
         run.expected.masters = Some(before.view.masters().count());
         run.find_shards(&before.view).await?;
 
@@ -292,7 +304,8 @@ impl SurvivalRun {
         !self.shards.borrow().is_empty()
     }
 
-    /// Injects the event while clients write, and undoes what an administrator would have to undo.
+    /// Starts the clients, and injects the event by calling `inject_faults`. That function also
+    /// undoes what an administrator would have to undo, such as a stopped node.
     ///
     /// `is_alone` says that no other step of the scenario injects or measures anything.
     pub(crate) async fn inject(
@@ -308,7 +321,8 @@ impl SurvivalRun {
         }
 
         self.start_clients().await?;
-        // The applications' connections come from the new manifests, which are not applied yet.
+        // Try the applications' connections before the event. An event such as `upgrade` skips
+        // this, because its connections come from the new manifests, which are not applied yet.
         if is_alone && !event.changes_manifests() {
             Box::pin(self.try_connections()).await?;
         }
@@ -379,11 +393,12 @@ impl SurvivalRun {
         } else {
             self.await_recovery().await?;
         }
+        // If the run skipped the delays of probes, record when clients would really have been back.
         self.observation.borrow_mut().skipped_until_ms = self.real_time_reconnect_ms();
 
-        // The first comparison is of the writes before the faults, the second of those during them.
-        let (lost_earlier, mut lost) = self.read_back().await?;
-        lost.add(&lost_earlier);
+        let (lost_before_faults, lost_during_faults) = self.read_back().await?;
+        let mut lost = lost_during_faults;
+        lost.add(&lost_before_faults);
 
         self.collect_evidence().await?;
         Ok(lost)
@@ -401,6 +416,9 @@ impl SurvivalRun {
         let logs = self.logs.collect(&self.deployment, &view).await;
         let warnings = self.warnings().await?;
 
+        // A pod without a node says something about the manifests only if there is a reason, such
+        // as a `ProvisioningFailed` warning for its volume. Otherwise the test cluster may be
+        // broken.
         let unscheduled =
             view.members.iter().find(|member| member.state == MemberState::Unscheduled);
         if let Some(member) = unscheduled
@@ -438,7 +456,9 @@ impl SurvivalRun {
         }))
     }
 
-    /// Returns evidence that this machine stalled during the run, or `None` if there is none.
+    /// Returns evidence that this machine stalled during the run, or `None` if there is none. A
+    /// Sentinel in TILT mode is such evidence, because it enters that mode when its timer has been
+    /// held up.
     pub(crate) fn stall(&self) -> Option<String> {
         if let Some(stall) = self.heartbeat.describe_stall() {
             return Some(stall);
@@ -479,11 +499,13 @@ impl SurvivalRun {
         Ok(recovered)
     }
 
-    /// Returns the result of an earlier wait for recovery, or `None` if another wait is needed.
+    /// Returns whether the deployment has recovered, if an earlier wait has settled that for good.
+    /// Returns `None` if a wait is needed.
     fn known_recovery_result(&self) -> Option<bool> {
         let observation = self.observation.borrow();
         let recovered = observation.after.as_ref()?.problems.is_empty();
-        // An upgrade has waited for its own recovery.
+        // A failed recovery is final. An earlier success is checked again, except after an upgrade,
+        // which has waited for its own recovery.
         let is_final = !recovered || observation.is_upgrade();
         is_final.then_some(recovered)
     }
@@ -508,8 +530,9 @@ impl SurvivalRun {
             return false;
         }
 
-        // If a master's pod was up before the event, its problem is new, even if another pod of the
-        // workload had the same problem before.
+        // Some pod of the workload had this problem before. Suppose that the replica `redis-1`
+        // never started. That must not hide that the master `redis-0` does not come back after the
+        // event.
         let is_master = self.shards.borrow().iter().any(|shard| {
             shard.master.pod == problem.pod && shard.master.container == problem.container
         });
@@ -554,7 +577,8 @@ impl SurvivalRun {
                 problems.extend(client_problem);
             }
 
-            // Without problems, the roles must still stay the same for a while.
+            // Without problems, the roles must still stay the same for a while. If they keep
+            // changing instead, that wait would never end, so it becomes a problem of its own.
             let steady_at_ms = progress.last_role_change_ms + self.steady_window(view, steady_ms);
             if problems.is_empty() && view.at_ms < steady_at_ms {
                 if !progress.is_flapping() {
@@ -572,7 +596,8 @@ impl SurvivalRun {
                 return Ok(self.keep_waiting(awaited, until_ms));
             }
 
-            // A problem that remains must show in several polls.
+            // Either no problem is left, or the deadline has passed. A problem that remains must
+            // show in several polls, unless the scenario has set an exact time limit.
             polls_past_deadline += 1;
             let may_retry =
                 polls_past_deadline < POLLS_PAST_DEADLINE && progress.fixed_deadline_ms.is_none();
@@ -609,11 +634,13 @@ impl SurvivalRun {
         &self,
         work: impl Future<Output = std::result::Result<T, E>>,
     ) -> Result<T> {
-        // The polling ends only if it fails. `watched(drop, …)` hides it from the progress display.
+        // This loop ends only if a poll fails. It needs no description or deadline, because
+        // `watched(drop, …)` hides it from the progress display.
+        let polling = wait::watched(drop, self.watch(async |_| Ok(self.keep_waiting("", 0))));
         tokio::select! {
             biased;
             done = work => done.map_err(Into::into),
-            failed = wait::watched(drop, self.watch(async |_| Ok(self.keep_waiting("", 0)))) => failed,
+            failed = polling => failed,
         }
     }
 
@@ -633,6 +660,8 @@ impl SurvivalRun {
         // The progress display shows what the polls wait for, not each of their commands. So `drop`
         // discards the waits of this poll.
         let mut view = wait::watched(drop, self.deployment.poll()).await?;
+        // An operator moves a label so that its Service selects the master. Note which pods that
+        // Service selects now.
         if let Some(service) = self.routed_service_key()
             && self.plan.operator_resource().is_some()
         {
@@ -649,11 +678,12 @@ impl SurvivalRun {
             self.record_view_if_changed(&view);
         }
 
-        if self.route.borrow().is_some() || self.has_faults() {
+        let are_clients_writing = || self.route.borrow().is_some();
+        if are_clients_writing() || self.has_faults() {
             let before_event = !self.has_faults();
             self.logs.follow(&self.deployment, &view, before_event).await;
         }
-        if self.route.borrow().is_some() {
+        if are_clients_writing() {
             self.redirect_clients(&view).await?;
         }
         Ok(view)

@@ -32,6 +32,7 @@ impl SurvivalPlan {
 
     /// Returns how long the config file lets the operator take to fail over, if it sets a time.
     pub(super) fn operator_failover_ms(&self) -> Option<u64> {
+        // The setting is looked up by the path of the manifests, and by the file of the resource.
         let file = &self.set.get(&self.operator_resource()?)?.place.file;
         let timeout = self.config.operator_failover(&[&self.path, file])?;
         Some(u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).into())
@@ -48,6 +49,7 @@ impl SurvivalPlan {
     pub(super) fn operated_servers(&self) -> Option<Vec<(&Server, bool)>> {
         let resource = self.operator_resource()?;
 
+        // List all servers, the Redis under test first, and then keep those of the resource.
         let mut servers = vec![(&self.redis.server, false)];
         for redis in &self.roles.redis {
             if redis.server.id != self.redis.server.id {
@@ -69,6 +71,8 @@ impl SurvivalPlan {
             return true;
         }
 
+        // Sentinels may have a custom resource of their own, whose `spec` names the resource that
+        // they monitor. The field differs between operators, so every string in `spec` counts.
         let mut spec_strings = Vec::new();
         json::every_text(&owner.json["spec"], &mut spec_strings);
         is_sentinel
@@ -78,7 +82,7 @@ impl SurvivalPlan {
 }
 
 impl SurvivalRun {
-    /// Notes in the view which pods the live Service selects.
+    /// Sets `is_selected` for each Redis in the view: whether the live Service selects its pod.
     pub(super) async fn mark_selected(&self, service: &ObjectKey, view: &mut HealthView) -> Result {
         let live = self.target().get(service).await?.unwrap_or_default();
         for member in view.members.iter_mut().filter(|member| !member.is_sentinel) {
@@ -89,11 +93,12 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Waits for the operator to set its labels, and returns the Service that selects the master
-    /// alone.
+    /// Returns the Service that selects the master alone, or `None` if there is no such Service.
     ///
-    /// If a Service for writers still selects no pod at the timeout, that one is returned, so that
-    /// the clients fail as its real clients would.
+    /// A Service that selects no pod may be the right one, before the operator has labelled the
+    /// master. So this waits while there is such a Service. If it still selects no pod at the
+    /// timeout, it is returned, so that the test's clients fail as real clients would. That
+    /// excludes a Service whose name says that it is for reading, such as `redis-replicas`.
     pub(super) async fn master_service(
         &self,
         services: Vec<ServicePort>,

@@ -51,15 +51,21 @@ impl SurvivalRun {
             if interventions.restarted.iter().any(|earlier| earlier.workload == workload_name) {
                 continue;
             }
-            if !self.await_phases_before(phase, limit).await? {
+
+            // Without a ready master, a restart would fail again, and so would all later ones.
+            let are_earlier_phases_up = self.await_phases_before(phase, limit).await?;
+            if !are_earlier_phases_up {
                 break;
             }
+
+            // The log disappears with the pods, so it is read first.
             let log = self.log_of_failure(&workload).await;
             self.recreate_pods_and_claims(&workload).await?;
             interventions.restarted.push(self.early_start(&workload, log));
         }
 
-        // Another scenario that shares the deployment may have restarted workloads too.
+        // Another scenario that shares the deployment may have restarted workloads too. Of all
+        // restarts, keep those of this run's servers.
         let mut restarted = interventions.restarted.clone();
         drop(interventions);
         let servers = &self.deployment.servers;
@@ -91,6 +97,8 @@ impl SurvivalRun {
     }
 
     /// Whether the workload and Redis are applied together, with nothing that could order them.
+    /// That is so if both are in one chart, kustomization or file, and neither Compose nor an
+    /// annotation such as a sync wave may delay the workload.
     fn is_applied_with_redis(&self, workload: &ObjectKey) -> bool {
         let set = &self.plan.set;
         let Some(object) = set.get(workload) else { return false };
@@ -124,8 +132,11 @@ impl SurvivalRun {
         failed
     }
 
-    /// Returns the phase in which a workload should start. Replicas get a phase of their own only
-    /// if some other server is a master.
+    /// Returns the phase in which a workload should start. A workload without a Redis holds
+    /// Sentinels.
+    ///
+    /// If every Redis is configured as a replica, none could wait for a master, so all start in the
+    /// first phase.
     fn start_phase(&self, workload: &str) -> StartPhase {
         let redis_servers = self.deployment.servers.iter().filter(|server| !server.is_sentinel);
         let in_workload: Vec<_> = redis_servers
@@ -154,7 +165,8 @@ impl SurvivalRun {
         crashes || lacks_master
     }
 
-    /// Whether a script that runs before the server starts depends on another pod being up.
+    /// Whether a script that runs before the server starts depends on another pod being up. An init
+    /// container that finds the master with `getent hosts redis-0.redis` is an example.
     fn looks_for_peers(&self, server: &DeployedServer) -> bool {
         let id = &server.role.id;
         let Some(workload) = self.plan.set.get(&id.workload).and_then(Workload::of) else {
@@ -217,8 +229,7 @@ impl SurvivalRun {
         });
         match crashing {
             Some(member) => {
-                let is_previous_run = true;
-                logs::read(self.target(), &self.deployment.container(member), is_previous_run).await
+                logs::read_previous(self.target(), &self.deployment.container(member)).await
             }
             None => ContainerLog::default(),
         }
@@ -232,7 +243,8 @@ impl SurvivalRun {
         self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
         self.await_no_pods(workload).await?;
 
-        // A PersistentVolume from the manifests would not be bound a second time.
+        // Keep the claims if the manifests define their own PersistentVolumes. Once its claim is
+        // deleted, such a volume is not bound again, so the new pods would never start.
         let has_static_volumes = self.plan.set.of_kind("PersistentVolume").next().is_some();
         if !has_static_volumes {
             for claim in claims_from_templates(workload, &live_workload, replicas) {

@@ -32,14 +32,16 @@ const SENTINEL_STEADY_MS: u64 = 6000;
 const SENTINEL_TICKS: Duration = Duration::from_millis(300);
 
 impl SurvivalRun {
-    /// Returns the waits that the target may skip after the fault.
+    /// Returns the waits that the target may skip after the fault. It skips none for an event that
+    /// runs only when the user names it.
     pub(super) fn skippable_waits(&self, event: Event) -> Skip {
         if self.plan.config.real_time || event.is_opt_in() {
             return Skip::default();
         }
 
-        // Probe delays may be skipped only for a lone Redis. With a second Redis, even one from a
-        // rolling update, the moment at which a pod gets ready takes part in a race.
+        // Skipping the delays of probes makes a pod ready earlier. That is harmless only for a lone
+        // Redis. With a second one, an earlier readiness could change the outcome of a race between
+        // the two. A rolling update counts too, because the old and the new pod run side by side.
         let workload = self.plan.set.get(&self.plan.redis.server.id.workload);
         let stops_old_pod_first = workload.is_some_and(|object| {
             object.kind() == "StatefulSet" || object.json["spec"]["strategy"]["type"] == "Recreate"
@@ -49,6 +51,9 @@ impl SurvivalRun {
         let is_only_redis =
             self.view().members.len() == 1 && self.proxies().is_empty() && !pods_may_overlap;
 
+        // A readiness probe that keeps passing may run less often if no client depends on it.
+        // Clients of Sentinels or of a Redis Cluster connect to pods directly. The exception is a
+        // probe that passes only on the master, because its result changes with each failover.
         let clients_bypass_services =
             matches!(*self.route.borrow(), Some(LiveRoute::Sentinels | LiveRoute::Cluster));
         Skip {
@@ -60,7 +65,11 @@ impl SurvivalRun {
     }
 
     /// Returns when clients could have connected again on a real cluster, in milliseconds since the
-    /// run began. Returns `None` unless their Service waits for probes that were skipped.
+    /// run began. With skipped probe delays, the master's pod joins its Service too early, so the
+    /// measured outage is too short.
+    ///
+    /// Returns `None` if no such correction is needed: no delay was skipped, or the clients do not
+    /// wait for the pod to be ready.
     pub(super) fn real_time_reconnect_ms(&self) -> Option<u64> {
         let Some(LiveRoute::Service(service)) = &*self.route.borrow() else { return None };
         let service_object = self.plan.set.get(&service.key)?;
@@ -137,8 +146,12 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Notes in `progress` the replicas whose log ends with a refused login. Reads the logs only
-    /// once nothing else has happened for a while.
+    /// Notes in `progress` each replica that is not in sync and whose log ends with a refused
+    /// login.
+    ///
+    /// A sidecar or Job may still give the replica its password. So the logs are read only after
+    /// [`REPLICA_PASSWORD_DELAY_MS`] in which no pod has made progress and no role has changed, and
+    /// at most once in that time.
     pub(super) async fn find_refused_logins(&self, progress: &mut WaitProgress, view: &HealthView) {
         let quiet_since_ms =
             progress.last_milestone_ms.max(progress.last_role_change_ms).max(progress.logs_read_ms);
@@ -157,8 +170,7 @@ impl SurvivalRun {
             }
 
             let container = self.deployment.container(replica);
-            let is_previous_run = false;
-            let log = logs::read(self.target(), &container, is_previous_run).await;
+            let log = logs::read_current(self.target(), &container).await;
             if log.ends_with_refused_login() {
                 progress.refused_replicas.insert(replica.pod.clone());
             }

@@ -33,10 +33,13 @@ const CONNECTIONS_PER_SAMPLE: usize = 20;
 
 /// The way in which the run's clients reach the master.
 pub(super) enum LiveRoute {
+    /// A Service that leads only to the master.
     Service(ServicePort),
     /// The Service of a proxy in front of Redis.
     Proxy(ServicePort),
+    /// The clients ask the Sentinels where the master is.
     Sentinels,
+    /// The clients ask the nodes of a Redis Cluster which one has their keys.
     Cluster,
     /// The address of the master's pod, because no Service leads to the master alone.
     Pods,
@@ -59,8 +62,11 @@ impl SurvivalRun {
     /// Chooses the route for the run's clients. A cluster has its own routing. Otherwise the order
     /// of preference is an operator's Service for the master, a proxy, a Service that leads only to
     /// the master, the Sentinels, and the master's pod.
+    ///
+    /// On the way it may also record whether the Services lead to replicas, and wait for the proxy
+    /// to be ready.
     pub(super) async fn choose_route(&self, view: &HealthView) -> Result<LiveRoute> {
-        let is_healthy = self.observation.borrow().before.problems.is_empty();
+        let started_healthy = self.observation.borrow().before.problems.is_empty();
         let topology = view.topology();
         if topology == RedisTopology::Cluster {
             return Ok(LiveRoute::Cluster);
@@ -68,11 +74,12 @@ impl SurvivalRun {
 
         let has_sentinels = topology == RedisTopology::Sentinel;
         let fallback_route =
-            if has_sentinels && is_healthy { LiveRoute::Sentinels } else { LiveRoute::Pods };
+            if has_sentinels && started_healthy { LiveRoute::Sentinels } else { LiveRoute::Pods };
         // A pod with a sidecar that cannot start never gets ready, so it is in no Service.
         let has_blocked_sidecar =
             view.members.iter().any(|member| member.blocked_sidecar.is_some());
-        if self.expected.masters != Some(1) || has_blocked_sidecar {
+        let has_single_master = self.expected.masters == Some(1);
+        if !has_single_master || has_blocked_sidecar {
             return Ok(fallback_route);
         }
 
@@ -84,7 +91,7 @@ impl SurvivalRun {
 
         self.sample_services(view).await?;
         let has_image = |proxy: &Proxy| self.plan.missing_image(&proxy.id).is_none();
-        if is_healthy && let Some(proxy) = self.proxies().into_iter().find(has_image) {
+        if started_healthy && let Some(proxy) = self.proxies().into_iter().find(has_image) {
             self.await_proxy(&proxy).await?;
             return Ok(LiveRoute::Proxy(proxy.services[0].clone()));
         }
@@ -94,6 +101,8 @@ impl SurvivalRun {
         services.retain(|service| !self.leads_to_other_redis(service));
         let mut chosen_service =
             services.iter().find(|service| self.application_writing_to(service).is_some());
+        // Without such an application, Sentinels are the better route. If there are none, take the
+        // Service that an ordinary client would use.
         if chosen_service.is_none() && !has_sentinels {
             chosen_service = ServicePort::of_clients(&services);
         }
@@ -108,6 +117,8 @@ impl SurvivalRun {
         let master = self.master();
         let servers = self.plan.roles.redis.iter().map(|redis| &redis.server);
         servers.filter(|server| server.services.contains(service)).any(|server| {
+            // Some manifests keep replicas out of the Service with a readiness probe that passes
+            // only on the master.
             let has_ready_replicas =
                 server.replicas != Some(1) && !self.expected.has_unready_replicas_by_design;
             server.id.workload.to_string() != master.workload || has_ready_replicas
@@ -150,8 +161,9 @@ impl SurvivalRun {
     /// Returns the address and login of the Service through which applications reach the first
     /// master, or `None` if there is no such Service.
     pub(crate) async fn service_endpoint(&self) -> Result<Option<Endpoint>> {
-        // The masters of a Cluster may listen on different ports, so the login must be that of the
-        // master behind the Service.
+        // The Services are those of the master before the event. After a failover, the master of a
+        // Cluster may be in another workload and listen on another port. The login must then still
+        // be that of the workload behind the Service.
         let initial_master = self.master_before_event();
         let mut login = self.deployment.endpoint(&self.master())?;
         if let Some(initial_master) = initial_master
@@ -164,6 +176,8 @@ impl SurvivalRun {
         Ok(ServicePort::of_clients(&services).map(|service| via_service(&login, service)))
     }
 
+    /// Returns the master of the poll before the event. If there were several, it is the one that
+    /// ranks highest.
     fn master_before_event(&self) -> Option<Member> {
         self.observation.borrow().before.view.master(None).cloned()
     }
@@ -174,10 +188,14 @@ impl SurvivalRun {
         let Some(master) = self.master_before_event() else { return Ok(Vec::new()) };
         let login = self.deployment.endpoint(&master)?;
         let mut role = self.deployment.server(&master)?.role.clone();
+        // The running server may listen on another port than the manifests seem to say.
+        // `listens_on` sets the real port in this copy of its role, and looks its Services up
+        // again.
         if login.tls.is_none() {
             role.listens_on(login.port, &self.plan.set);
         }
 
+        // Services that select only the master's pod come before those of the whole workload.
         let pod_services = role
             .pod_services(&ObjectIndex::new(&self.plan.set))
             .into_iter()
@@ -219,6 +237,8 @@ impl SurvivalRun {
     /// Whether an application with these addresses writes to this deployment, and only through the
     /// Service.
     fn writes_only_to(&self, service: &ServicePort, addresses: &[Address]) -> bool {
+        // Ignore the addresses whose variable is named for readers, and those of an unrelated
+        // Redis.
         let for_writing: Vec<&Address> = addresses
             .iter()
             .filter(|address| !is_for_readers(&address.variable))
@@ -298,6 +318,7 @@ impl SurvivalRun {
             }
         }
 
+        // Any other Service picks a pod for each connection, so it is sampled many times.
         if endpoints.is_empty() {
             return vec![via_service(login, service); CONNECTIONS_PER_SAMPLE];
         }
@@ -306,7 +327,8 @@ impl SurvivalRun {
 
     /// Tries one write at each endpoint, and returns how many were answered with `READONLY`.
     async fn count_read_only(&self, endpoints: &[Endpoint], absent_key: &str) -> Result<usize> {
-        // With `XX`, a master does not create the key.
+        // `XX` sets only a key that exists. So a master changes nothing, and a replica still
+        // refuses.
         let command = ["SET", absent_key, "", "XX"];
 
         let mut read_only_count = 0;
@@ -329,12 +351,13 @@ impl SurvivalRun {
     ) -> Result<Option<Endpoint>> {
         let login = self.deployment.endpoint(&shard.master)?;
         let uses_sentinels = match &*self.route.borrow() {
+            // No client is writing.
             None => return Ok(None),
             Some(LiveRoute::Pods) => return Ok(Some(login)),
             Some(LiveRoute::Service(service)) => return Ok(Some(via_service(&login, service))),
             Some(LiveRoute::Proxy(service)) => {
-                // Some proxies close the connection at `INFO`, and others answer it themselves. The
-                // empty name marks the command as disabled.
+                // The client must not send `INFO`: some proxies close the connection at it, and
+                // others answer it themselves. Renaming a command to the empty name disables it.
                 let mut endpoint = via_service(&login, service);
                 endpoint.renamed.insert("INFO".into(), "".into());
                 return Ok(Some(endpoint));
@@ -343,13 +366,15 @@ impl SurvivalRun {
             Some(LiveRoute::Cluster) => false,
         };
 
-        // The client finds the master by asking the Sentinels or the cluster nodes.
+        // The seeds are the servers that the client asks for the master: the Sentinels, or else the
+        // cluster nodes.
         let seeds: Vec<Endpoint> = view
             .members
             .iter()
             .filter(|member| member.is_sentinel == uses_sentinels && member.answers())
             .map(|member| self.deployment.endpoint(member))
             .collect::<Result<_>>()?;
+
         // A client keeps a working connection, even to a master that has been replaced.
         if seeds.is_empty() || shard.writer.is_writing() {
             return Ok(None);

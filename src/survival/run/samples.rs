@@ -40,15 +40,15 @@ const RECIPES: [SampleRecipe; 7] = [
         read: "ZSCORE KEY member",
     },
     SampleRecipe { name: "hyperloglog", writes: &["PFADD KEY one two"], read: "PFCOUNT KEY" },
-    // SETEX would reach the append-only file as SET, which Redis cannot replay where SET is
-    // renamed.
+    // This avoids SETEX. Redis logs that command in the append-only file as SET, and if the config
+    // renames SET, it cannot replay the file at the next start.
     SampleRecipe {
         name: "expiring",
         writes: &["SET KEY value", "EXPIRE KEY 86400"],
         read: READ_TTL,
     },
-    // XREADGROUP would reach the append-only file as a transaction, which an ACL may refuse to
-    // replay.
+    // This makes the entry pending with XCLAIM, and avoids XREADGROUP. Redis logs that command in
+    // the append-only file as a transaction, which an ACL may refuse to replay.
     SampleRecipe {
         name: "pending-stream-entry",
         writes: &[
@@ -60,11 +60,14 @@ const RECIPES: [SampleRecipe; 7] = [
     },
 ];
 
-/// A key that was written, with the answer to the command that reads it.
+/// A sample key that was written.
 #[derive(Clone)]
 pub(super) struct SampleKey {
+    /// The name of the key, without the shard's prefix.
     name: &'static str,
+    /// The command that reads the key.
     read: &'static str,
+    /// The answer to that command right after the key was written.
     answer: Answer,
 }
 
@@ -113,6 +116,7 @@ impl SurvivalRun {
         }
 
         for SampleRecipe { name, writes, read } in RECIPES {
+            // The read comes last, and its answer is what the key must still give after the event.
             let commands = [writes, &[read]].concat();
             let mut replies =
                 self.send_sample_commands(shard_index, endpoint, name, &commands).await?;
@@ -160,7 +164,8 @@ impl SurvivalRun {
         Ok(missing)
     }
 
-    /// Returns the databases other than 0 that applications name and that the run may select.
+    /// Returns the databases other than 0 that the applications of the manifests use. Each is tried
+    /// with `SELECT`, and is left out if Redis refuses that.
     pub(super) async fn other_databases(&self, endpoint: &Endpoint) -> Result<Vec<u32>> {
         // `dial` holds the details of an application's connection, if a test can try it.
         let connections = self.plan.usage.connections.iter();

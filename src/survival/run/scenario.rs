@@ -44,6 +44,9 @@ const NEXT_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 impl SurvivalRun {
     /// Updates the run after a scenario has scaled the deployment, applied other manifests, or lost
     /// its client pod.
+    ///
+    /// `plan` is given only if the manifests have changed, and `client` only if the client pod must
+    /// be replaced. The number of pods to expect is read again in any case.
     pub(crate) async fn reload(
         &mut self,
         plan: Option<SurvivalPlan>,
@@ -58,15 +61,17 @@ impl SurvivalRun {
         }
         self.expect_pods().await?;
 
-        // A server's credentials are found out during its first poll.
+        // The first poll of a server finds out which credentials it accepts. That is the only
+        // purpose of this poll.
         if has_new_servers {
             self.poll().await?;
         }
         Ok(())
     }
 
-    /// Replaces the plan. Only the servers that the run already had are kept, each with its earlier
-    /// login as a fallback.
+    /// Replaces the plan, and takes the servers from the new one. A server that the old plan did
+    /// not have is left out. The others keep their earlier login as a fallback, for pods that have
+    /// not been replaced yet.
     fn switch_to_plan(&mut self, plan: SurvivalPlan) {
         let old_servers = std::mem::take(&mut self.deployment.servers);
         for server in group::servers(&plan) {
@@ -88,8 +93,10 @@ impl SurvivalRun {
                 let is_in_redis =
                     servers.any(|server| !server.is_sentinel && problem.is_in(server));
                 let is_redis_pod_problem = is_in_redis && problem.kind.is_pod_problem();
-                is_redis_pod_problem
-                    || matches!(problem.kind, ProblemKind::Crash | ProblemKind::Protected)
+                // A crash or protected mode counts in a Sentinel too.
+                let counts_in_any_server =
+                    matches!(problem.kind, ProblemKind::Crash | ProblemKind::Protected);
+                is_redis_pod_problem || counts_in_any_server
             }
             WaitGoal::Agreed => problem.kind != ProblemKind::RefusesWrites,
             WaitGoal::Recovered => self.is_new_problem(problem),
@@ -104,12 +111,13 @@ impl SurvivalRun {
         limit: Option<Duration>,
     ) -> Result<SettledState> {
         let mut progress = self.progress().with_time_limit(limit);
+        // Return as soon as the problems are gone, without waiting for the roles to stay the same.
         let steady_ms = 0;
         self.settle(&mut progress, steady_ms, |problem| self.blocks_goal(goal, problem)).await
     }
 
-    /// Waits before the first fault until all servers agree. Startup problems that are gone by then
-    /// do not count.
+    /// Waits before the first fault until all servers agree. If they do, this state is recorded as
+    /// the one before the faults, so that startup problems which are gone by then do not count.
     pub(crate) async fn await_steady_state(&self) -> Result<SettledState> {
         let settled = self.await_goal(WaitGoal::Agreed, None).await?;
         if settled.problems.is_empty() {
@@ -137,6 +145,7 @@ impl SurvivalRun {
             return self.collect_evidence().await;
         }
 
+        // If a step has already waited for the recovery in vain, its result stands.
         if self.has_faults() && !self.has_failed_to_recover() {
             let after = self.await_goal(WaitGoal::Recovered, None).await?;
             self.observation.borrow_mut().after = Some(after);
@@ -185,6 +194,8 @@ impl SurvivalRun {
     /// Records how a wait ended, and returns the symptoms for the rules. A server that is down
     /// because of a lasting fault is not a symptom.
     pub(crate) fn record_problems(&self, mut settled: SettledState) -> Vec<Symptom> {
+        // `settled.problems` has only the problems that the wait was about, so take all from its
+        // last poll. A poll does not show failing clients, so those are carried over.
         let mut problems = settled.view.problems(&self.expected);
         let client_problems =
             settled.problems.iter().filter(|problem| problem.kind == ProblemKind::ClientsFail);
@@ -225,7 +236,8 @@ impl SurvivalRun {
             return None;
         }
 
-        // A cluster still has the masters of its other shards.
+        // A running master means that the old one is back. In a Cluster it proves nothing, because
+        // the other shards still have their masters.
         let has_master = view.masters().any(|(master, _)| !self.is_under_lasting_fault(master));
         if has_master && view.topology() != RedisTopology::Cluster {
             return None;
@@ -251,6 +263,7 @@ impl SurvivalRun {
         let master = self.master();
         let shows_as_master =
             |view: &&HealthView| view.masters().any(|(member, _)| member.uid == master.uid);
+        // Go back from the latest poll for as long as the polls show it as a master.
         let first_view_as_master =
             observation.views.iter().rev().take_while(shows_as_master).last();
         Duration::from_millis(
@@ -269,14 +282,15 @@ impl SurvivalRun {
     /// If the time runs out, the result holds the remaining problem.
     pub(crate) async fn await_masters(&self, limit: Option<Duration>) -> Result<SettledState> {
         let began_ms = self.deployment.now_ms();
-        let limit_ms = WaitProgress::after_fault(&self.view(), began_ms)
+        // This is `None` unless the scenario has given a limit.
+        let scenario_deadline_ms = WaitProgress::after_fault(&self.view(), began_ms)
             .with_time_limit(limit)
             .fixed_deadline_ms;
 
         self.watch(async |view| {
-            let default_limit_ms =
+            let default_deadline_ms =
                 began_ms + self.timeouts.takeover_ms(view) + self.timeouts.pod_replacement_ms();
-            let until_ms = limit_ms.unwrap_or(default_limit_ms);
+            let until_ms = scenario_deadline_ms.unwrap_or(default_deadline_ms);
             let problem = self.master_or_client_problem(view, began_ms);
             if problem.is_some() && view.at_ms < until_ms {
                 return Ok(self.keep_waiting("a master that clients write to", until_ms));
@@ -298,7 +312,8 @@ impl SurvivalRun {
             return self.client_problem(view, since_ms);
         }
         let text = format!("no master has taken over: {view}");
-        Some(HealthProblem::new(ProblemKind::NoMaster, &Member::default(), text))
+        let no_particular_member = Member::default();
+        Some(HealthProblem::new(ProblemKind::NoMaster, &no_particular_member, text))
     }
 
     /// Whether each shard has a master that accepts writes and is not under a lasting fault.
@@ -331,10 +346,14 @@ impl SurvivalRun {
                 .is_ok_and(|server| server.containers_without_image.contains(name))
         };
         let is_blocked = member.blocked_sidecar.as_ref().is_some_and(|name| !is_left_out(name));
-        if !is_blocked && !member.is_unready_after_restart() {
+        // A crash-looping sidecar runs for a moment after each restart, and is not blocked then.
+        let is_sidecar_down = is_blocked || member.is_unready_after_restart();
+        if !is_sidecar_down {
             return false;
         }
 
+        // It may still start unless something permanent, such as a crash loop, is in the way. With
+        // no main container named, the missing image of a sidecar is no such obstacle.
         let no_main_container = "";
         let restart_limit = RESTARTS;
         let pod = self.deployment.pod(member);
@@ -353,7 +372,7 @@ impl SurvivalRun {
     /// Starts to record roles: the client pod asks each server for its role twenty times a second.
     /// This happens at most once per run, and only for a deployment with Sentinels.
     pub(super) async fn start_recording_roles(&self, view: &HealthView) -> Result {
-        // `observing` is the running recording, and `observed` is the result of a stopped one.
+        // The recording may be running, or may have been stopped already.
         let was_started = self.observing.borrow().is_some() || self.observed.borrow().is_some();
         if view.topology() != RedisTopology::Sentinel || was_started {
             return Ok(());

@@ -31,8 +31,10 @@ fn forms_cluster(object: &Object) -> bool {
     mentions_cluster_creation(&texts.join(" "))
 }
 
-/// Whether the command itself forms a cluster. A call of a script whose commands are recorded too
-/// does not count, because those commands are checked one by one.
+/// Whether the command itself forms a cluster.
+///
+/// A call such as `sh /scripts/setup.sh` does not count if the parser has followed it, because the
+/// commands of that script are then checked one by one.
 fn is_setup_command(command: &ScriptCommand) -> bool {
     !command.calls_recorded_script && mentions_cluster_creation(&command.words.join(" "))
 }
@@ -44,9 +46,12 @@ pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Obje
     for workload in set.workloads() {
         let object = workload.object;
         let is_setup = match object.kind() {
+            // In a Job, any mention of forming a cluster is enough.
             "Job" if forms_cluster(object) => true,
             "CronJob" => false,
+            // A workload that runs Redis or Sentinel is no set-up workload.
             _ if roles.servers().any(|server| server.id.workload == object.key()) => false,
+            // Any other workload must really run such a command.
             _ => index.commands(&workload).iter().any(is_setup_command),
         };
         if is_setup {
@@ -54,15 +59,17 @@ pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Obje
         }
     }
 
-    // A Job may call a script in a way that the script parser cannot follow.
+    // A ConfigMap may hold the script that forms the cluster, and a Job may call it in a way that
+    // the script parser cannot follow. Then every Job counts, because any may be the caller.
     if setups.is_empty() && set.of_kind("ConfigMap").any(forms_cluster) {
         setups.extend(set.of_kind("Job"));
     }
     setups
 }
 
-/// Whether the start of any pod may form the cluster. A script that no workload mentions does not
-/// count: it is for an administrator.
+/// Whether the start of any pod may form the cluster: a workload, or a script that a workload
+/// names, mentions how to form one. A script that no workload names does not count, because it is
+/// meant for an administrator.
 pub(super) fn pod_start_may_form_cluster(set: &ManifestSet) -> bool {
     let workloads_json: String =
         set.workloads().map(|workload| workload.object.json.to_string()).collect();
@@ -179,30 +186,36 @@ impl SetupAttempts {
         let main_container =
             ContainerStatus::all(pod).find(|status| status.kind == ContainerKind::Main);
         let Some(status) = main_container else { return };
-        let exit = status.exit().or(status.last_exit);
-        let has_started = exit.is_some() || status.is_running();
+        // This is the container's exit if it is stopped now, and otherwise the one before a
+        // restart.
+        let latest_exit = status.exit().or(status.last_exit);
+        let has_started = latest_exit.is_some() || status.is_running();
         if !has_started {
             return;
         }
 
+        // Each restart stands for one attempt that has ended. The current attempt comes on top.
         self.is_over |= status.is_left_stopped();
         self.begun += status.restarts + 1;
         self.ended += status.restarts + u64::from(!status.is_running());
 
-        if exit.is_some() || self.log.is_none() {
+        // The pods come oldest first, so the last attempt that ended wins. A pod whose first
+        // attempt still runs is used only if there is no other log.
+        if latest_exit.is_some() || self.log.is_none() {
             let container = ContainerRef {
                 namespace: json::text(pod, "/metadata/namespace").to_owned(),
                 pod: json::text(pod, "/metadata/name").to_owned(),
                 container: status.name.to_owned(),
             };
-            let is_previous = status.is_running() && exit.is_some();
-            self.exit_code = exit.map(|exit| exit.code);
+            let is_previous = status.is_running() && latest_exit.is_some();
+            self.exit_code = latest_exit.map(|exit| exit.code);
             self.log = Some(AttemptLog { container, is_previous });
         }
     }
 
     /// Whether the restart policy leads to another attempt, and the last attempt may have failed
-    /// only because it ran too early.
+    /// only because it ran before Redis was up. That is assumed if its log has no error, or if the
+    /// last error is `Could not connect`.
     pub(super) async fn may_still_succeed(&self, target: &dyn Target, setup: &Object) -> bool {
         // An attempt that has not ended yet is treated as if it will fail.
         let exit_code = self.exit_code.unwrap_or(1);

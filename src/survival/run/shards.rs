@@ -56,10 +56,14 @@ pub(crate) struct ClientData {
 impl ClientData {
     /// Plain strings, under keys that the run chooses.
     pub(crate) const STRINGS: Self = Self { kind: WorkloadKind::Strings, keys: &[] };
+    /// Strings and streams in turn, under keys that the run chooses.
     pub(crate) const MIXED: Self = Self { kind: WorkloadKind::Mixed, keys: &[] };
 
     /// Returns a workload that writes this data to the shard. `infix` keeps the keys of several
     /// clients apart.
+    ///
+    /// A key consists of the shard's prefix, the prefix from `keys`, `infix` and a number. Prefixes
+    /// from `keys` go without the shard's prefix, unless the shard allows only keys that have it.
     pub(super) fn workload(self, shard: &LiveShard, infix: &str) -> Workload {
         let needs_shard_prefix = shard.is_restricted || self.keys.is_empty();
         let prefix = if needs_shard_prefix { shard.prefix.as_str() } else { "" };
@@ -100,20 +104,24 @@ pub(super) struct LiveShard {
 }
 
 impl SurvivalRun {
-    /// Adds a shard for each ready and writable master.
+    /// Adds a shard for each ready and writable master, and takes the run's timeouts from the
+    /// masters' settings.
     pub(super) async fn find_shards(&mut self, view: &HealthView) -> Result {
         let mut masters: Vec<_> = view
             .masters()
             .filter(|(member, redis)| member.ready && redis.refuses.is_none())
             .collect();
-        // Faults of the master hit the first shard, so a shard of the Redis under test comes first.
+        // Faults of the master hit the first shard, so a shard of the Redis under test comes first
+        // (`false` sorts before `true`).
         masters.sort_by_key(|(master, _)| !self.is_shard_under_test(view, master));
 
         for (master, redis) in masters {
             let live_shard = self.new_live_shard(view, master, redis)?;
             let record = self.describe_shard(master).await?;
 
-            self.timeouts.failure_detection_ms = if live_shard.slot.is_some() {
+            // The run has one set of timeouts, so the last shard's settings are the ones that stay.
+            let is_in_cluster = live_shard.slot.is_some();
+            self.timeouts.failure_detection_ms = if is_in_cluster {
                 numeric_setting(&record, "cluster-node-timeout")
                     .unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS)
             } else {
@@ -147,7 +155,8 @@ impl SurvivalRun {
         let acl_prefix = self.deployment.server(master)?.access.key_prefix();
         let mut prefix = format!("{acl_prefix}redis-conformance:");
         let mut slot = None;
-        if !redis.cluster.is_empty() {
+        let is_cluster_node = !redis.cluster.is_empty();
+        if is_cluster_node {
             prefix = with_owned_hash_tag(&prefix, redis).ok_or_else(|| {
                 SurvivalError::Untested(format!(
                     "the ACL allows no key in the slots of {}",
@@ -157,13 +166,13 @@ impl SurvivalRun {
             slot = Some(slot_of(&prefix));
         }
 
-        let monitor = view
+        let sentinel_master_name = view
             .monitors()
             .find(|(_, monitor)| monitor.points_to(master))
             .map(|(_, monitor)| monitor.name.clone());
         Ok(LiveShard {
             master: master.clone(),
-            sentinel_master_name: monitor,
+            sentinel_master_name,
             slot,
             prefix,
             is_restricted: slot.is_some() || !acl_prefix.is_empty(),
@@ -241,6 +250,7 @@ impl SurvivalRun {
         for (name, value) in &mut config {
             let is_credential = names_secret_of_kind(name, CREDENTIALS);
             if is_credential && !value.is_empty() {
+                // Register the value, so that it is also hidden wherever else it appears.
                 self.plan.redactor.secret(value.as_bytes());
                 *value = "set".into();
             }
@@ -308,11 +318,13 @@ impl SurvivalRun {
         Some(listing.lines().take(MAX_LISTED_FILES).map(Into::into).collect())
     }
 
-    /// Returns the current master of each shard, or `None` for a shard without one. Each shard
-    /// remembers its master as the last known one.
+    /// Returns the current master of each shard, or `None` for a shard without one. Also stores
+    /// each master that it finds in its shard, as the last known one.
     pub(super) fn masters(&self, view: &HealthView) -> Vec<Option<Member>> {
         let mut shards = self.shards.borrow_mut();
         let observation = self.observation.borrow();
+        // A pod that existed before the event, or that is another shard's master, cannot be the
+        // replacement of a master that is gone.
         let mut known_pods: Vec<String> =
             observation.before.view.members.iter().map(|member| member.pod.clone()).collect();
         known_pods.extend(shards.iter().map(|shard| shard.master.pod.clone()));
@@ -337,6 +349,7 @@ impl SurvivalRun {
         shard: &LiveShard,
         known_pods: &[String],
     ) -> Option<&'v Member> {
+        // In a Cluster the slot identifies the master, and a single master needs no identifying.
         if shard.slot.is_some() || self.expected.masters == Some(1) {
             return view.master(shard.slot);
         }
@@ -355,7 +368,8 @@ impl SurvivalRun {
             return masters.find(|member| member.pod == old_master.pod);
         }
 
-        // The pods of a Deployment are replaced under new names.
+        // The pod is gone: a Deployment, for example, replaces its pods under new names. Look for a
+        // new pod of the same workload, or of any workload if an upgrade has renamed that one.
         let is_workload_renamed =
             view.members.iter().all(|member| member.workload != old_master.workload);
         masters
@@ -389,6 +403,7 @@ impl SurvivalRun {
                 }
             }
 
+            // The samples count towards the number of writes.
             let workload = workload.count(count - sample_count as u64);
             let writing = self.deployment.client.write(&endpoint, workload).await?;
             let new_writes = writing.finished().await?;
@@ -402,9 +417,9 @@ impl SurvivalRun {
             self.await_writes_stored(&master, &endpoint).await?;
 
             let files = self.list_data_files(shard_index, &master).await;
-            let shard = &mut self.observation.borrow_mut().shards[shard_index];
-            shard.acknowledged += sample_count + new_writes.acknowledged();
-            shard.files_before = files;
+            let record = &mut self.observation.borrow_mut().shards[shard_index];
+            record.acknowledged += sample_count + new_writes.acknowledged();
+            record.files_before = files;
             self.shards.borrow_mut()[shard_index].writes_before.extend(new_writes);
         }
         Ok(())
@@ -421,6 +436,7 @@ impl SurvivalRun {
         let is_used = |place: &Place| {
             shard.writes_before.writes.iter().any(|write| place.matches_key(&write.key))
         };
+        // The count differs from call to call, so an infix such as `300+` gives fresh keys.
         if earlier_write_count > 0 && workload.places.iter().any(is_used) {
             workload = data.workload(shard, &format!("{earlier_write_count}+"));
         }
@@ -430,7 +446,8 @@ impl SurvivalRun {
     /// Waits until the master has passed its writes on to its append-only file and its replicas.
     async fn await_writes_stored(&self, master: &Member, endpoint: &Endpoint) -> Result {
         let until_ms = self.deployment.now_ms() + 2 * self.timeouts.margin_ms;
-        // The replication offset of the master at the first poll that shows the master.
+        // The replicas must reach the offset that the master has at the first poll. Later offsets
+        // are ignored, so that the goal does not move.
         let mut written_offset = None;
 
         self.watch(async |view| {
@@ -474,8 +491,8 @@ impl SurvivalRun {
             return Ok(Comparison::default());
         }
 
-        // If the ledger has workloads, a comparison scans all keys for writes that no client made.
-        // That scan is left out if the run has filled Redis with keys.
+        // The ledger's workloads make a comparison scan all keys, to find writes that no client
+        // made. Some events fill Redis with keys; clearing the workloads then skips that scan.
         if self.filled_keys() > 0 {
             ledger.workloads.clear();
         }
@@ -545,14 +562,14 @@ impl SurvivalRun {
         master: &Member,
         writes_during: &Ledger,
     ) -> Result<(Comparison, Comparison)> {
-        let (read_back, earlier) = self.read_back_earlier_writes(shard_index, master).await?;
-        let in_flight = self.compare_on(master, writes_during.clone()).await?;
+        let (read_back, before_event) = self.read_back_earlier_writes(shard_index, master).await?;
+        let during_event = self.compare_on(master, writes_during.clone()).await?;
         let files = self.list_data_files(shard_index, master).await;
 
-        let shard = &mut self.observation.borrow_mut().shards[shard_index];
-        shard.read_back = Some(read_back);
-        shard.files_after = files;
-        Ok((earlier, in_flight))
+        let record = &mut self.observation.borrow_mut().shards[shard_index];
+        record.read_back = Some(read_back);
+        record.files_after = files;
+        Ok((before_event, during_event))
     }
 
     /// Whether the master was OOM-killed earlier and is now down or restarted again. A Redis may
@@ -561,8 +578,9 @@ impl SurvivalRun {
         if !self.observation.borrow().is_oom_killed() {
             return Ok(false);
         }
+
+        // A master that does not answer is down, and one with another run id has restarted.
         let Some(info) = self.info(master).await? else { return Ok(true) };
-        // A new process has a new run id.
         Ok(master.run_id.as_ref().is_some_and(|run_id| !info.has_value("run_id", run_id)))
     }
 
@@ -577,21 +595,22 @@ impl SurvivalRun {
     pub(crate) async fn read_back(&self) -> Result<(Comparison, Comparison)> {
         self.stop_clients().await?;
 
-        let mut all_earlier = Comparison::default();
-        let mut all_in_flight = Comparison::default();
+        let mut total_before = Comparison::default();
+        let mut total_during = Comparison::default();
         for (shard_index, master) in self.masters(&self.view()).into_iter().enumerate() {
             let writes_during = self.shards.borrow()[shard_index].writes_during.clone();
+            // Drop any earlier result, so that a shard which cannot be read now has none.
             self.observation.borrow_mut().shards[shard_index].read_back = None;
 
-            let mut missed_unix_ns = Vec::new();
+            let mut lost_unix_ns = Vec::new();
             if let Some(master) = master
                 && !is_cluster_down(&master)
             {
                 match self.read_shard(shard_index, &master, &writes_during).await {
-                    Ok((earlier, in_flight)) => {
-                        all_in_flight.add(&in_flight);
-                        all_earlier.add(&earlier);
-                        missed_unix_ns = in_flight.missed_unix_ns;
+                    Ok((before_event, during_event)) => {
+                        total_during.add(&during_event);
+                        total_before.add(&before_event);
+                        lost_unix_ns = during_event.missed_unix_ns;
                     }
                     Err(_) if self.is_out_of_memory_again(&master).await? => {
                         self.record_crash_during_read(&master);
@@ -600,8 +619,8 @@ impl SurvivalRun {
                 }
             }
 
-            self.shards.borrow_mut()[shard_index].lost_unix_ns =
-                missed_unix_ns.into_iter().collect();
+            self.shards.borrow_mut()[shard_index].lost_unix_ns = lost_unix_ns.into_iter().collect();
+            // Only an event that takes Redis to a limit, such as `memory-full`, has this record.
             if let Some(capacity) = &mut self.observation.borrow_mut().capacity {
                 capacity.loading_replies +=
                     writes_during.writes.iter().filter(|write| got_loading_error(write)).count();
@@ -609,7 +628,7 @@ impl SurvivalRun {
         }
 
         self.record_writes();
-        Ok((all_earlier, all_in_flight))
+        Ok((total_before, total_during))
     }
 }
 

@@ -41,10 +41,15 @@ enum StopMode {
 }
 
 impl SurvivalRun {
-    /// Stops the pods of the victims, which belong to one workload. They crash if the target can
-    /// freeze them, and otherwise end gracefully.
+    /// Stops the pods of the victims. They crash if the target can freeze them, and otherwise end
+    /// gracefully.
+    ///
+    /// All victims belong to one workload, so `first_victim` stands for them when the barrier is
+    /// chosen.
     pub(super) async fn stop(&self, victims: &[Member], first_victim: &Member) -> Result {
-        if self.stop_compose_containers(victims, "is stopped", StopMode::Kill).await? {
+        let was_stopped_as_compose =
+            self.stop_compose_containers(victims, "is stopped", StopMode::Kill).await?;
+        if was_stopped_as_compose {
             return Ok(());
         }
 
@@ -61,6 +66,8 @@ impl SurvivalRun {
         self.begin_fault(&members, "is stopped");
         let deletion = match self.freeze_all(&members).await {
             Ok(()) => Deletion::ByForce,
+            // The target cannot freeze pods, so they are deleted gracefully. That is no option if
+            // the freeze is all that keeps them away.
             Err(FaultError::Target(TargetError::Unsupported(_))) if !stays_frozen => {
                 Deletion::InOrder
             }
@@ -73,7 +80,9 @@ impl SurvivalRun {
     /// Crashes the victim's pod, and keeps it away as far as the target can.
     pub(in crate::survival) async fn crash(&self, victim: &Member) -> Result {
         let victims = slice::from_ref(victim);
-        if self.stop_compose_containers(victims, "crashes", StopMode::Kill).await? {
+        let was_stopped_as_compose =
+            self.stop_compose_containers(victims, "crashes", StopMode::Kill).await?;
+        if was_stopped_as_compose {
             return Ok(());
         }
 
@@ -93,6 +102,7 @@ impl SurvivalRun {
         fault_description: &str,
         mode: StopMode,
     ) -> Result<bool> {
+        // `Order::Stop` ends nothing yet. It only keeps the container stopped once it has exited.
         for victim in victims {
             if self.compose_service_of(victim).is_none() {
                 return Ok(false);
@@ -159,8 +169,9 @@ impl SurvivalRun {
         Ok(())
     }
 
-    /// Counts each Compose container that has exited and stays stopped as under the fault
-    /// `stopped`, if another server can take over.
+    /// Finds the Compose containers that have exited by themselves after a fault and that no
+    /// restart policy starts again. If another server can take over, they count as under the fault
+    /// `stopped`.
     pub(super) fn mark_exited_containers_stopped(&self, view: &HealthView) {
         if !self.has_faults() || !self.can_fail_over() {
             return;
@@ -205,7 +216,8 @@ impl SurvivalRun {
         for member in members.iter().filter(|member| self.compose_service_of(member).is_some()) {
             let container = self.deployment.container(member);
             let result = self.target().order(&container, Order::Remove).await;
-            // A target that follows this order gives the next pod the same address.
+            // A target that follows this order gives the next pod the same address. One that does
+            // not support it gives a new address. The report states which it was.
             self.tracker.borrow_mut().kept_addresses = Some(result.is_ok());
             match result {
                 Ok(()) | Err(TargetError::Unsupported(_)) => {}
@@ -303,7 +315,8 @@ impl SurvivalRun {
 
     /// Whether the settings of this server use `name` for the Docker host.
     fn names_docker_host(&self, server: &roles::Server, name: &str) -> bool {
-        // `wiring.uses` is the name or address of the host that the service's settings contain.
+        // If the service's settings contain a name or address of the Docker host, `wiring.uses`
+        // holds it.
         self.compose_service_of_role(server)
             .and_then(Object::compose_lifecycle)
             .is_some_and(|lifecycle| lifecycle.wiring.uses.as_deref() == Some(name))
@@ -343,6 +356,7 @@ impl SurvivalRun {
             RestartBarrier::Container(container) => {
                 self.poll_during(fault::start_container(target, &container, Order::Start)).await
             }
+            // An earlier fault suspended the workload, so there is nothing to undo for this one.
             RestartBarrier::Workload(None) => Ok(()),
             RestartBarrier::Workload(Some(suspension)) => {
                 self.poll_during(fault::resume_replacement(target, &suspension)).await
@@ -352,6 +366,7 @@ impl SurvivalRun {
                 self.poll_during(try_join_all(uncordons)).await?;
                 Ok(())
             }
+            // The pods were only frozen. They end now, so that they come back as after a crash.
             RestartBarrier::Frozen if self.restarts_in_place(&members[0])? => {
                 self.kill(members).await
             }
@@ -363,7 +378,12 @@ impl SurvivalRun {
     /// container is stopped, its servers count as under the fault `stopped`.
     pub(crate) fn record_stop(&self, container: &ContainerRef, is_stopped: bool) {
         self.lasting_faults.borrow_mut().retain(|(_, fault)| !keeps_stopped(fault, container));
-        if is_stopped && self.mark_container_stopped(container) {
+        if !is_stopped {
+            return;
+        }
+
+        let has_servers = self.mark_container_stopped(container);
+        if has_servers {
             self.update_fault(|fault| fault.stops.push(container.pod.clone()));
         }
     }
@@ -408,7 +428,8 @@ impl SurvivalRun {
             return Ok(RestartBarrier::Frozen);
         }
 
-        // An operator would undo a change of its workload.
+        // Keep the workload from creating a new pod. That needs an edit of the workload, which an
+        // operator would undo.
         if self.plan.operator_resource().is_none() && fault::can_suspend(workload) {
             let pod = self.deployment.pod(victim);
             let suspension = fault::suspend_replacement(target, workload, &pod.json).await?;

@@ -45,8 +45,10 @@ struct WatchedAction {
     step: usize,
     /// The text that names the action in reports if it counts as a fault.
     description: String,
-    /// Whether the step may be meant to restart Redis. A restart after any other step is a finding,
-    /// unless a later check treats that step as the fault that it is about.
+    /// Whether the step may be meant to restart Redis, as `SHUTDOWN` is and `SET` is not.
+    ///
+    /// If Redis restarts after a step such as `SET`, that is a finding. The exception is a scenario
+    /// that goes on to check the recovery from that step, and so treats it as its fault.
     may_intend_restart: bool,
     /// Compares the polls with the last poll before the action.
     watch: EffectWatch,
@@ -143,6 +145,9 @@ pub(crate) fn watch_action(
     may_intend_restart: bool,
 ) {
     let mut tracker = run.tracker.borrow_mut();
+
+    // Keep the earlier action while Redis is still recovering from it. Under a lasting fault Redis
+    // cannot recover, so the new step is watched anyway.
     let has_recovered = tracker.recovery_times.recovered.held_since.is_some();
     let has_lasting_fault = run.has_lasting_fault();
     let is_recovering = tracker.is_disturbed() && !has_recovered;
@@ -150,6 +155,8 @@ pub(crate) fn watch_action(
         return;
     }
 
+    // Also keep it if its effect may still come. A failover that shows just after
+    // `CLUSTER FAILOVER` must not be blamed on a `SET` in the next step.
     let expects_effect = tracker.action.as_ref().is_some_and(WatchedAction::may_still_take_effect);
     if expects_effect && !may_intend_restart {
         return;
@@ -173,6 +180,7 @@ pub(crate) async fn await_effect(run: &SurvivalRun) -> Result {
         Some(action) => (action.may_intend_restart, action.ended_at),
         None => return Ok(()),
     };
+    // A step such as `SET` is taken for a fault only if the run has no other.
     if !may_intend_restart && run.has_faults() {
         return Ok(());
     }
@@ -226,8 +234,11 @@ fn push_fault(run: &SurvivalRun, action: &WatchedAction, observation: &mut Event
         Some(master) => master.pod.clone(),
         None => run.master().pod,
     };
+    // Known victims are not listed here, because `count_as_fault` adds them next.
     let victim_pods = if effect.pods.is_empty() { vec![master_pod.clone()] } else { Vec::new() };
 
+    // The fault is recorded after the fact. Put the last undisturbed poll in its place by time, and
+    // date the fault just after it. Any recorded recovery is out of date now.
     let position = observation.views.partition_point(|view| view.at_ms <= before.at_ms);
     observation.views.insert(position, before.clone());
     observation.after = None;
@@ -258,15 +269,18 @@ pub(super) fn record_poll(
     let is_reachable =
         masters.iter().all(|master| master.as_ref().is_some_and(|master| master.ready));
     let is_writable = run.all_masters_serve(&masters);
+
+    // A process may have ended and been replaced between two polls. That interrupts a condition,
+    // even if it holds at both.
     let has_any_process_ended = previous.members.iter().any(|old| has_ended(old, view));
     let has_master_ended =
         previous.masters().any(|(old, _)| has_ended(old, view) && !run.is_under_lasting_fault(old));
 
-    let health = &mut run.tracker.borrow_mut().recovery_times;
-    health.ready.record(polled_at, meets(WaitGoal::Ready), has_any_process_ended);
-    health.recovered.record(polled_at, meets(WaitGoal::Recovered), has_any_process_ended);
-    health.writable.record(polled_at, is_writable, has_master_ended);
-    health.reachable.record(polled_at, is_reachable, has_master_ended);
+    let recovery_times = &mut run.tracker.borrow_mut().recovery_times;
+    recovery_times.ready.record(polled_at, meets(WaitGoal::Ready), has_any_process_ended);
+    recovery_times.recovered.record(polled_at, meets(WaitGoal::Recovered), has_any_process_ended);
+    recovery_times.writable.record(polled_at, is_writable, has_master_ended);
+    recovery_times.reachable.record(polled_at, is_reachable, has_master_ended);
 }
 
 /// Updates the effect of the watched action from one poll.
@@ -285,12 +299,15 @@ fn record_effect(run: &SurvivalRun, view: &HealthView, polled_at: Instant, is_he
     }
 
     let has_victims = !action.watch.effect.pods.is_empty();
+    // The effect begins with this poll, so the recovery is timed from here.
     if tracker.is_disturbed() && !was_disturbed {
         tracker.recovery_times = RecoveryTimes::default();
     }
+    // `count_as_fault` borrows the tracker again.
     drop(tracker);
 
-    // The rules excuse a restart that a fault explains, but they must still report an OOM kill.
+    // A restart that a fault explains is not reported as a problem. If the step made Redis run out
+    // of memory, that must be reported, so the step does not count as a fault here.
     if has_victims && !view.members.iter().any(was_oom_killed) {
         count_as_fault(run);
     }

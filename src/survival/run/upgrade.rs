@@ -38,6 +38,7 @@ impl SurvivalRun {
             with_old_password: update.with_old_password.clone(),
             ..Upgrade::default()
         };
+        // If no workload gets new pods, the API server has refused the update.
         if update.replaced.is_empty() {
             self.observation.borrow_mut().upgrade = Some(upgrade);
             self.skip_event("the API server refuses the update".into());
@@ -63,13 +64,16 @@ impl SurvivalRun {
     /// Once the pods are replaced, waits for new Jobs, points the clients at the new deployment,
     /// and waits until it is as healthy as the `previous` one was.
     async fn await_upgraded_deployment(&mut self, previous: &Self) -> Result<SettledState> {
+        // `self` is the run of the new manifests. For that run, `before` is the state in which its
+        // pods settled, which is the state after the rollout.
         let after_rollout = self.observation.get_mut().before.clone();
         let is_rolled_out = after_rollout.problems.is_empty();
         if is_rolled_out {
             self.await_new_jobs(&previous.plan).await?;
         }
 
-        // A problem that the old manifests had too does not count as new.
+        // `is_new_problem` compares with `before.problems`. Put the problems of the old manifests
+        // there, so that they are not blamed on the upgrade.
         let old_problems = previous.observation.borrow().before.problems.clone();
         self.observation.get_mut().before.problems = old_problems;
         if !is_rolled_out || self.masters(&after_rollout.view).iter().any(Option::is_none) {
@@ -90,6 +94,7 @@ impl SurvivalRun {
     ) -> Result<Vec<OpenLogin>> {
         let mut logins = Box::pin(open_logins::find(self, view)).await?;
         for old in &previous.observation.borrow().open_logins {
+            // An old attempt that got no answer does not show that the login was open before.
             let was_proven = old.unanswered.is_none();
             if was_proven {
                 logins.retain(|new| !old.is_same_way_in(new));
@@ -106,6 +111,7 @@ impl SurvivalRun {
         let has_stand_in = previous.plan.applied.stand_ins.contains(&old_image)
             || self.plan.applied.stand_ins.contains(&new_image);
         let left_out = self.containers_without_image();
+
         let new_observation = self.observation.take();
         let old_observation = previous.observation.take();
 
@@ -141,7 +147,9 @@ impl SurvivalRun {
             return Ok(());
         }
 
+        // After an upgrade, `next_plan` holds the old manifests.
         let Some(mut old_plan) = self.next_plan.take() else { return Ok(()) };
+
         // Pods that a stuck rollout never replaced need no rollback.
         let is_stuck = self.view().members.iter().any(|member| self.runs_old_manifests(member));
         if is_stuck || self.observation.borrow().upgrade.is_none() {
@@ -161,12 +169,14 @@ impl SurvivalRun {
         };
 
         let mut observation = self.observation.borrow_mut();
+        // The observation describes the upgrade, so the polls made during the rollback are dropped.
         observation.views.truncate(views_before_rollback);
         observation.upgrade.get_or_insert_default().rollback = Some(rollback);
         Ok(())
     }
 
-    /// Counts the writes from before the upgrade that are missing after the rollback.
+    /// Counts the writes from before the upgrade that are missing after the rollback. `self` is the
+    /// run that the rollback has created, so its `before` is the state after the rollback.
     async fn read_after_rollback(&self) -> Result<Rollback> {
         let settled = self.observation.borrow().before.clone();
         let masters = self.masters(&settled.view);
@@ -204,11 +214,15 @@ impl SurvivalRun {
         new_run.expected.masters = Some(settled.view.masters().count());
         new_run.find_shards(&settled.view).await?;
 
+        // Hand the shards over. Without a route, this run no longer redirects their clients.
         self.route.take();
         new_run.inherit_shards(self);
-        // This call makes each shard remember its new master. It must come before `before` is set,
-        // because only until then does every pod count as a replacement of an old master.
+
+        // Each shard still names its old master, and this call stores the new one. It must come
+        // before the observation's `before` is set below: a pod that is listed there is never taken
+        // for the replacement of an old master.
         new_run.masters(&settled.view);
+
         new_run.started_writers.set(self.started_writers.get());
         new_run.scenario_data.set(self.scenario_data.get());
         new_run.observation.get_mut().before = settled;
@@ -244,14 +258,18 @@ impl SurvivalRun {
         new_run
     }
 
-    /// Replaces the shards of this run with those of the `previous` run. A shard whose Sentinel
-    /// master name no longer exists gets the name of the first new shard.
+    /// Replaces the shards that this run has found with those of the `previous` run, which know the
+    /// earlier writes.
+    ///
+    /// An upgrade may change the name under which Sentinels monitor the master. A shard whose name
+    /// no longer exists gets that of the first shard that this run has found.
     fn inherit_shards(&mut self, previous: &Self) {
-        let new_shards = self.shards.replace(previous.shards.take());
+        let found_shards = self.shards.replace(previous.shards.take());
         for shard in self.shards.get_mut() {
-            if new_shards.iter().all(|new| new.sentinel_master_name != shard.sentinel_master_name) {
+            if found_shards.iter().all(|new| new.sentinel_master_name != shard.sentinel_master_name)
+            {
                 shard.sentinel_master_name =
-                    new_shards.first().and_then(|new| new.sentinel_master_name.clone());
+                    found_shards.first().and_then(|new| new.sentinel_master_name.clone());
             }
         }
     }
@@ -277,6 +295,8 @@ impl SurvivalRun {
         if let Some(stuck) = stuck {
             let view = self.view();
             remaining_old.retain(|member| has_pod_of(&view, member));
+            // Kubernetes reports `Multi-Attach` if a new pod waits for a volume that an old pod
+            // still has. Any other cause ends the upgrade here.
             let waits_for_volume = stuck.reason.contains("Multi-Attach");
             if !waits_for_volume {
                 let mut problems = view.problems(&self.expected);
@@ -289,7 +309,7 @@ impl SurvivalRun {
                 return Ok(SettledState { waited_ms: view.at_ms - began_ms, view, problems });
             }
 
-            // A new pod waits for a volume that an old pod still has.
+            // Record the stuck rollout, and free the volume so that the upgrade can go on.
             self.observation.get_mut().stuck_rollout = Some(stuck.reason);
             self.release_volumes(previous, &remaining_old).await?;
         }
@@ -309,12 +329,15 @@ impl SurvivalRun {
         for member in old_members.iter().rev() {
             let workload = &previous.deployment.server(member)?.role.id.workload;
             let live_workload = self.target().get(workload).await?.unwrap_or_default();
+            // An operator replaces the pods itself, except those that only this test restarts. Any
+            // other workload does so unless its update strategy is `OnDelete`.
             let is_updated_by_hand = if self.plan.operator_resource().is_some() {
                 update.restarted_only_by_test.contains(&member.workload)
             } else {
                 live_workload["spec"]["updateStrategy"]["type"] == "OnDelete"
             };
-            // The controller of a pod with a blocked sidecar would wait for it forever.
+            // A pod whose sidecar cannot start never gets ready, and its controller would wait for
+            // that forever.
             let needs_deletion = is_updated_by_hand || member.blocked_sidecar.is_some();
             if !needs_deletion || !has_pod_of(&self.poll().await?, member) {
                 continue;
@@ -343,6 +366,8 @@ impl SurvivalRun {
         };
         self.settle(&mut progress, NO_STEADY_WINDOW_MS, is_new_pod_problem).await?;
 
+        // Now that the pods are up, learn what healthy means for them: which servers belong to this
+        // Redis, how many pods there are, and whether replicas are meant to stay unready.
         self.drop_unrelated()?;
         self.expect_pods().await?;
         self.expected.has_unready_replicas_by_design = self.view().has_only_master_ready();
@@ -403,8 +428,11 @@ fn redis_version(observation: &EventObservation) -> Option<String> {
     observation.shards.first()?.version.clone()
 }
 
-/// Fails if the test would have to show whether the new image reads the files of the old image, but
-/// another version of Redis runs in place of one of them.
+/// Fails as untested if only the real images could show that the new one reads the files of the old
+/// one, but a stand-in of another version runs in their place.
+///
+/// That is so for a change of family, such as from Redis to Valkey, with a stand-in for either
+/// image. It is also so for a downgrade with a stand-in for the older Redis.
 fn ensure_stand_ins_suffice(old: &SurvivalPlan, new: &SurvivalPlan) -> Result {
     // The old image writes the data files, and the new image reads them.
     let writer = ImageRef::parse(&old.image());

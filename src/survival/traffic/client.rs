@@ -42,7 +42,8 @@ const LOAD_PIPELINE_DEPTH: u32 = 64;
 #[derive(Clone)]
 pub struct Client {
     pub(super) link: Arc<AgentLink>,
-    /// The target on which the agent runs. Hosts may have other names there.
+    /// The cluster on which the agent runs, which translates host names. With `None`, the names are
+    /// used as they are.
     target: Option<Arc<dyn Target>>,
 }
 
@@ -72,8 +73,8 @@ impl Reply {
         matches!(&self.answer, Answer::Refused(reason) if reason.contains(UNTRUSTED_CERTIFICATE_PREFIX))
     }
 
-    /// Whether the server, or the Sentinel that was asked for it, is in protected mode and so
-    /// refuses clients from other hosts.
+    /// Whether the server is in protected mode, and so refuses clients from other hosts. If the
+    /// client finds the server through Sentinels, the refusal may also come from one of those.
     #[must_use]
     pub fn is_denied(&self) -> bool {
         matches!(&self.answer, Answer::Refused(reason) if reason.contains("DENIED"))
@@ -127,8 +128,8 @@ pub struct HttpRequest {
 }
 
 impl Default for HttpRequest {
-    /// A `GET` without a URL. Its time limit for the answer is longer than a server may wait for
-    /// its Redis.
+    /// A `GET` without a URL. The time limits are long, because the HTTP server may itself have to
+    /// wait for Redis before it answers.
     fn default() -> Self {
         Self {
             method: "GET".into(),
@@ -151,7 +152,8 @@ pub struct HttpAnswer {
     pub body: Vec<u8>,
 }
 
-/// A connection that has requested many replies and reads none of them until it is released.
+/// A connection that acts as a slow client. It has sent many commands and reads none of their
+/// replies, which use up the memory of Redis until the connection is released.
 #[derive(Debug)]
 pub struct Holding {
     client: Client,
@@ -212,7 +214,8 @@ impl Client {
         format!("{scheme}://{}{after_host}", self.translate_host(host))
     }
 
-    /// Returns the name that a host has in the client pod.
+    /// Returns the name that a host of the manifests has in the client pod. It may differ because
+    /// the test can rename a namespace, such as `shop` in `redis.shop.svc.cluster.local`.
     pub(super) fn translate_host(&self, name: &str) -> String {
         match &self.target {
             Some(target) => target.host(name),
@@ -239,6 +242,7 @@ impl Client {
         limits: Limits,
     ) -> Result<Reply, TrafficError> {
         let mut replies = self.commands(endpoint, &[args], limits).await?;
+        // Without a reply, the agent's `done` record has come too early.
         replies.pop().ok_or_else(|| unexpected_record("a command", &RecordBody::Done))
     }
 
@@ -277,6 +281,7 @@ impl Client {
         request: CommandRequest,
     ) -> Result<Vec<CommandOutcome>, TrafficError> {
         let connection_count = request.connections;
+        // The agent sends `HELLO` before the command, so it waits for one more reply.
         let timeout =
             request.limits.total_timeout() + request.limits.reply_timeout() + TIMEOUT_MARGIN;
         let agent_op = Op::Ask { address: self.agent_address(endpoint), question: request };
@@ -349,7 +354,8 @@ impl Client {
         endpoint: &Endpoint,
         workload: Workload,
     ) -> Result<Writing, TrafficError> {
-        if workload.places.is_empty() {
+        let key_patterns = &workload.places;
+        if key_patterns.is_empty() {
             return Err(TrafficError::Nowhere);
         }
 
@@ -400,7 +406,9 @@ impl Client {
             .link
             .request(format!("holding {bytes} bytes of replies of {endpoint}"), agent_op)
             .await?;
-        match records.next_within(limits.total_timeout() * 10 + TIMEOUT_MARGIN).await? {
+        // The agent needs many commands to fill the buffer, and reports only when it is full.
+        let timeout = limits.total_timeout() * 10 + TIMEOUT_MARGIN;
+        match records.next_within(timeout).await? {
             RecordBody::Held { bytes: held, broke } => {
                 Ok(Holding { client: self.clone(), records, held, broke })
             }
@@ -433,6 +441,7 @@ impl Client {
                 Ok(Ok(HttpAnswer { status, headers, body: body.0 }))
             }
             Ok(other) => Err(unexpected_record("an HTTP request", &other)),
+            // The agent is alive but the request failed, for example on a refused connection.
             Err(TrafficError::Agent { reason, .. }) => Ok(Err(reason)),
             Err(error) => Err(error),
         }

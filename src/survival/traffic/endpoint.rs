@@ -62,8 +62,8 @@ pub struct Endpoint {
     /// The Sentinels that are asked for the master at each connection. If set, host and port are
     /// not used.
     pub sentinels: Option<Sentinels>,
-    /// The complete login for the Sentinels. It replaces the password and the TLS settings in
-    /// [`Self::sentinels`].
+    /// The complete login for the Sentinels, with user name and client certificate. If it is set,
+    /// the password and the TLS settings in [`Self::sentinels`] are ignored.
     #[serde(skip)]
     pub sentinel_login: Option<Box<Endpoint>>,
     /// The route through a Redis Cluster. If set, host and port are not used.
@@ -75,8 +75,8 @@ pub struct Endpoint {
     /// The certificate that the client presents over TLS.
     #[serde(skip)]
     pub client_certificate: Option<ClientCertificate>,
-    /// Maps each command in `rename-command` to its name on this server. The name is empty if the
-    /// command is disabled.
+    /// The commands that the server's `rename-command` settings rename. Each usual name maps to the
+    /// name on this server, which is empty if the command is disabled.
     #[serde(skip)]
     pub renamed: BTreeMap<String, Secret>,
 }
@@ -95,7 +95,7 @@ pub struct ClientCertificate {
 pub struct ClusterRoute {
     /// Host and port of the nodes to ask.
     pub seeds: Vec<(String, u16)>,
-    /// A key of the slot that the user may read.
+    /// A key that belongs to the slot. The Redis user must be allowed to read it.
     pub key: String,
 }
 
@@ -170,7 +170,8 @@ impl Endpoint {
         sentinel_login: &Self,
         addresses: Vec<(String, u16)>,
     ) -> Self {
-        // The login needs no host or port, because those come from `addresses`.
+        // Only the credentials and TLS settings of this endpoint are used. Its host and port are
+        // left empty, because those of each Sentinel come from `addresses`.
         let login = sentinel_login.at("", 0).database(0);
         let sentinels =
             Sentinels { master: master_name.to_owned(), at: addresses, password: None, tls: None };
@@ -186,10 +187,9 @@ impl Endpoint {
     /// at each connection. The user must be allowed to read `key`.
     #[must_use]
     pub fn via_cluster(&self, seeds: Vec<(String, u16)>, key: &str) -> Self {
-        Self {
-            cluster: Some(ClusterRoute { seeds, key: key.to_owned() }),
-            ..self.at(&self.host, self.port).database(0)
-        }
+        // `at` drops any Sentinels. A Redis Cluster has only database 0.
+        let direct = self.at(&self.host, self.port).database(0);
+        Self { cluster: Some(ClusterRoute { seeds, key: key.to_owned() }), ..direct }
     }
 
     /// Expects this name in the server's certificate instead of the host. This is for a pod that is
@@ -251,7 +251,8 @@ impl Endpoint {
         let tls = self.tls.clone()?;
         let trust = Tls { name: tls.name.as_deref().map(translate_host), ..tls };
         let certificate = self.client_certificate.clone();
-        let identity = certificate.map(|certificate| (certificate.chain.0, certificate.key.0));
+        // The agent gets the chain and the key in clear text.
+        let identity = certificate.map(|ClientCertificate { chain, key }| (chain.0, key.0));
         Some(TlsSettings { trust, verify: self.verify, identity })
     }
 }

@@ -22,7 +22,8 @@ use std::{
 /// One write that a client sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Write {
-    /// The seed of its workload. The seed and the number identify the write.
+    /// A random number that identifies its workload. Together with `number`, it identifies the
+    /// write.
     #[serde(serialize_with = "hexadecimal")]
     pub seed: u64,
     /// The number of the write within its workload.
@@ -44,7 +45,8 @@ pub struct Write {
     pub sent_unix_ns: u64,
     /// When its outcome became known, by the same clock.
     pub answered_unix_ns: u64,
-    /// The run id that the server reported in the handshake of the connection.
+    /// The `run_id` of the server that the write was sent to, if it is known. Redis picks a new one
+    /// at each start.
     pub run_id: Option<Arc<str>>,
 }
 
@@ -87,8 +89,11 @@ impl Write {
         }
     }
 
-    /// Whether the write failed because Redis was unavailable. A working Redis may answer that a
-    /// consumer group exists or is missing, or that no entry was pending, so these do not count.
+    /// Whether the write failed because Redis was unavailable.
+    ///
+    /// Three refusals of stream commands do not count, because they come from a working Redis. The
+    /// consumer group is missing (`NOGROUP`), it exists already (`BUSYGROUP`), or `XACK` found
+    /// fewer entries than expected, which the agent reports as "0 of 2 entries were pending".
     pub(crate) fn failed_due_to_outage(&self) -> bool {
         match &self.fate {
             Fate::Acknowledged => false,
@@ -142,6 +147,9 @@ pub fn json_lines<T: Serialize>(items: &[T]) -> Vec<u8> {
 }
 
 /// The time in which one server was certainly acknowledging writes.
+///
+/// Redis runs a write at some moment between its sending and its answer. So the period begins only
+/// with the first answer, and already ends when the last acknowledged write was sent.
 struct AcknowledgingPeriod {
     first_answered_unix_ns: u64,
     last_sent_unix_ns: u64,
@@ -177,15 +185,16 @@ impl Ledger {
         Outage::of(&self.writes)
     }
 
-    /// Whether the last write of every writer was acknowledged, and is newer than the first
-    /// `earlier_writes` entries of the ledger.
+    /// Whether all writers work again: the last write of each was acknowledged, and is not among
+    /// the first `earlier_writes` entries of the ledger.
     ///
-    /// Until then, an outage has no known end, or a new outage may go unnoticed: a write that is
-    /// still in flight is not in the ledger.
+    /// Until then, an outage has no known end. A caller passes the length that the ledger had when
+    /// it began to wait. An older success is not enough, because the writer's next write may be
+    /// hanging right now, and a write enters the ledger only when its outcome is known.
     #[must_use]
     pub fn is_settled_since(&self, earlier_writes: usize) -> bool {
-        // A writer sends one write at a time, so its last write was sent after all its failures
-        // were known.
+        // A writer sends one write at a time. If its last write was acknowledged, it has therefore
+        // recovered from all its earlier failures.
         let mut last_index_by_writer = BTreeMap::new();
         for (index, write) in self.writes.iter().enumerate() {
             last_index_by_writer.insert(write.writer, index);
@@ -250,6 +259,7 @@ impl Ledger {
     /// [`TrafficError::ProvesNothing`] with the first database and kind that has none.
     pub fn proves_something(&self) -> Result<(), TrafficError> {
         if self.acknowledged() == 0 {
+            // The error must name a database, so it takes that of the first write.
             let db = self.writes.first().map_or(0, |write| write.db);
             return Err(self.proves_nothing_error("write", db));
         }

@@ -42,6 +42,7 @@ pub(super) struct AgentLink {
     stdin: tokio::sync::Mutex<Pin<Box<dyn AsyncWrite + Send>>>,
     routes: Arc<Mutex<Routes>>,
     next_id: AtomicU64,
+    /// The background task that passes each record to its request.
     reader: JoinHandle<()>,
     /// The wall-clock time at which the agent's monotonic clock was zero. Adding it to a time in a
     /// record gives nanoseconds since the epoch.
@@ -84,6 +85,8 @@ impl AgentLink {
             receiver,
             routes: Arc::clone(&routes),
         };
+        // The link is created before the greeting has given its clock, so that an early return
+        // drops it and thereby stops the reader task.
         let mut link = Self {
             stdin: tokio::sync::Mutex::new(attached.stdin),
             routes,
@@ -117,6 +120,7 @@ impl AgentLink {
         operation: Op,
     ) -> Result<Records, TrafficError> {
         let description = description.into();
+        // Builds the error that says that the agent has ended, and how.
         let ended_error = |how: String| TrafficError::Ended { doing: description.clone(), how };
 
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
@@ -243,6 +247,7 @@ async fn route_records(mut output: AgentOutput, routes: Arc<Mutex<Routes>>) {
 
     let mut routes = lock(&routes);
     routes.end_reason = Some(end_reason);
+    // Dropping the senders wakes every request that still waits. Each then reports `end_reason`.
     routes.channels.clear();
 }
 

@@ -33,8 +33,8 @@ use std::{
 };
 
 const SESSION_HEADER: &str = "mcp-session-id";
-/// The timeouts of each HTTP request. The one for the answer is longer than the 30 seconds for
-/// which connection pools usually wait for a database.
+/// The timeouts of each HTTP request. The connection pool of a server usually waits 30 seconds for
+/// its database. The timeout for the answer is longer, so that the server's own error can arrive.
 const MCP_TIMEOUTS: Limits = Limits { answer_ms: 45_000, ..Limits::PATIENT };
 /// The number of characters that an error message quotes from the body of an answer.
 const MAX_QUOTED_CHARS: usize = 200;
@@ -52,7 +52,7 @@ pub enum ToolCallResult {
     Failed(String),
 }
 
-/// The name under which [`ToolCallResult`] was released, kept for existing code.
+/// The former name of [`ToolCallResult`], kept for code that uses an earlier release.
 pub use self::ToolCallResult as Called;
 
 impl fmt::Display for ToolCallResult {
@@ -100,7 +100,7 @@ pub enum ToolListResult {
     Unreached(String),
 }
 
-/// The name under which [`ToolListResult`] was released, kept for existing code.
+/// The former name of [`ToolListResult`], kept for code that uses an earlier release.
 pub use self::ToolListResult as Listed;
 
 impl Client {
@@ -162,6 +162,7 @@ impl Client {
 
         Ok(match list_result {
             Ok(tools) => ToolListResult::Tools(tools.into_iter().map(convert_tool).collect()),
+            // A status of 500 or more may pass by itself, so it counts as no answer.
             Err(HttpFailure { status: Some(status @ ..500), reason }) => {
                 ToolListResult::Rejected { status, reason }
             }
@@ -169,8 +170,10 @@ impl Client {
         })
     }
 
-    /// Opens a session, runs `request` in it, and closes it. The inner error says why no session
-    /// could be opened.
+    /// Opens a session, runs `request` in it, and closes it.
+    ///
+    /// The outer error means that the agent is gone or that the session could not be closed. The
+    /// inner error says why no session could be opened.
     async fn in_session<F: Future>(
         &self,
         endpoint: &McpEndpoint,
@@ -181,6 +184,7 @@ impl Client {
         let transport = StreamableHttpClientTransport::with_client(http_client, config);
         let description = format!("a request to {}", endpoint.url);
 
+        // In rmcp, `serve` opens the session: it sends `initialize` to the server.
         let answer = match ClientConfig::default().serve(transport).await {
             Ok(mut session) => {
                 let answer = request(session.peer().clone()).await;
@@ -196,6 +200,8 @@ impl Client {
             Err(error) => Err(HttpFailure { status: None, reason: error.to_string() }),
         };
 
+        // If the client pod has died, rmcp sees only a failed HTTP request. Without this check,
+        // that failure would be blamed on the MCP server.
         if self.has_ended() {
             return Err(TrafficError::Ended {
                 doing: description,
@@ -314,6 +320,7 @@ impl PodHttpClient {
         self.exchange(&request).await
     }
 
+    /// Sends the request once through the agent, without following redirects.
     async fn exchange(&self, request: &HttpRequest) -> Result<HttpAnswer, McpHttpError> {
         let reason = match self.client.http(request).await {
             Ok(Ok(answer)) => return Ok(answer),
@@ -348,8 +355,9 @@ impl StreamableHttpClient for PodHttpClient {
         let body = serde_json::to_vec(&message)?;
         let answer = self.send("POST", &uri, session_id.as_deref(), &headers, body).await?;
 
-        let session = header(&answer, SESSION_HEADER).map(ToOwned::to_owned);
+        let new_session_id = header(&answer, SESSION_HEADER).map(ToOwned::to_owned);
         match answer.status {
+            // A message that needs no reply, such as a notification, is only confirmed.
             202 | 204 => return Ok(StreamableHttpPostResponse::Accepted),
             200 if matches!(message, ClientJsonRpcMessage::Notification(_)) => {
                 return Ok(StreamableHttpPostResponse::Accepted);
@@ -360,15 +368,19 @@ impl StreamableHttpClient for PodHttpClient {
 
         let content_type = header(&answer, "content-type").unwrap_or_default();
         if content_type.starts_with("text/event-stream") {
+            // rmcp expects a stream of events, so the complete body becomes a stream of one chunk.
             let body = stream::once(async { Ok::<_, Infallible>(Cursor::new(answer.body)) });
             let events = SseStream::from_bytes_stream(Box::pin(body)).boxed();
-            return Ok(StreamableHttpPostResponse::Sse(events, session));
+            return Ok(StreamableHttpPostResponse::Sse(events, new_session_id));
         }
 
-        // These statuses are failures even if the body is a JSON-RPC message.
+        // These statuses mean wrong credentials (401, 403), a wrong path (404) or a wrong `Host`
+        // header (421). They are failures even if the body is a JSON-RPC message.
         let is_rejected = matches!(answer.status, 401 | 403 | 404 | 421);
         match serde_json::from_slice::<ServerJsonRpcMessage>(&answer.body) {
-            Ok(reply) if !is_rejected => Ok(StreamableHttpPostResponse::Json(reply, session)),
+            Ok(reply) if !is_rejected => {
+                Ok(StreamableHttpPostResponse::Json(reply, new_session_id))
+            }
             _ => Err(StreamableHttpError::Client(HttpFailure::from_answer(&answer))),
         }
     }

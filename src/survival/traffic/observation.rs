@@ -1,9 +1,11 @@
-//! Polls servers from the client pod while faults happen, and records their roles over time.
+//! Polls servers from the client pod while faults happen, to learn how their roles change over
+//! time.
 //!
-//! The record shows on one clock which server was master, which accepted writes, and which master
+//! The result shows on one clock which server was master, which accepted writes, and which master
 //! the Sentinels reported. The *agent*, the program in the client pod, does the polling and sends
-//! *records* back. [`Client::observe`] starts it, and [`Observing::stop`] collects the records into
-//! an [`Observation`].
+//! its findings back as *records*. [`Client::observe`] takes an [`Observable`] for each server and
+//! returns the running [`Observing`]. [`Observing::stop`] collects the records into the finished
+//! [`Observation`].
 
 use super::{
     Client, Endpoint, TrafficError,
@@ -37,6 +39,8 @@ pub struct Span {
 }
 
 impl Span {
+    /// Whether the server was a master, either one that accepted writes (`Writable`) or one that
+    /// refused them (`Master`).
     fn is_master(&self) -> bool {
         matches!(self.standing, ServerState::Writable | ServerState::Master { .. })
     }
@@ -203,14 +207,16 @@ impl Observing {
         }
     }
 
+    /// Returns the server with this index in the request. The agent only sends valid indexes.
     fn server_at(&self, index: usize) -> ObservedServer {
         self.servers.get(index).cloned().unwrap_or_default()
     }
 }
 
 impl Observation {
-    /// Returns the longest period in which two servers accepted writes at the same time. Both were
-    /// seen writable before and after it.
+    /// Returns the longest period in which two servers accepted writes at the same time. This
+    /// counts only the time between polls that found them writable, so the real period may be
+    /// longer.
     #[must_use]
     pub fn two_writable(&self) -> Option<TwoWritable<'_>> {
         let periods = self.writable_periods();
@@ -222,22 +228,24 @@ impl Observation {
         overlaps.into_iter().max_by_key(TwoWritable::time)
     }
 
-    /// Returns each period in which a server accepted writes. A poll without an answer does not end
-    /// a period, but a longer silence does.
+    /// Returns each period in which a server accepted writes.
+    ///
+    /// A short silence does not end a period. If a server is writable, misses one poll and is
+    /// writable again, the two writable spans become one period.
     fn writable_periods(&self) -> Vec<WritablePeriod<'_>> {
         let mut spans: Vec<&Span> = self.spans.iter().filter(|span| !span.is_hiccup()).collect();
         spans.sort_by_key(|span| (&span.server, span.from_unix_ns));
 
         let mut periods: Vec<WritablePeriod<'_>> = Vec::new();
-        let mut was_writable = false;
+        let mut previous_span_was_writable = false;
         for span in spans {
             if span.standing != ServerState::Writable {
-                was_writable = false;
+                previous_span_was_writable = false;
                 continue;
             }
 
             match periods.last_mut() {
-                Some(period) if was_writable && period.server == span.server => {
+                Some(period) if previous_span_was_writable && period.server == span.server => {
                     period.until_unix_ns = span.until_unix_ns;
                 }
                 _ => periods.push(WritablePeriod {
@@ -246,7 +254,7 @@ impl Observation {
                     until_unix_ns: span.until_unix_ns,
                 }),
             }
-            was_writable = true;
+            previous_span_was_writable = true;
         }
         periods
     }
@@ -263,7 +271,8 @@ impl Observation {
         since_demotion.find(|span| span.is_master())
     }
 
-    /// Returns the servers that accepted writes, in the order in which they began to.
+    /// Returns the servers that accepted writes, in the order in which they began to. A server
+    /// appears again if it took over from another one, as in `["a", "b", "a"]`.
     #[must_use]
     pub fn masters(&self) -> Vec<&str> {
         let mut writable: Vec<&Span> =

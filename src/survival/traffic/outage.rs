@@ -1,8 +1,8 @@
 //! Finds the outages in a *ledger*, the list of all writes that the test clients sent, from the
 //! writes that failed. All times come from the clock of the *agent*, the program in the client pod.
 //!
-//! Reports do not take their times from here. They use `survival::outage`, which also counts slow
-//! writes, and the probe delays that a run skipped to save time.
+//! The times in reports do not come from here but from `survival::outage`. That module also counts
+//! slow writes, and adds the waits for Kubernetes probes that a run skipped to save time.
 
 use super::{Comparison, Loss, Write, agent::wire::Fate};
 use serde::Serialize;
@@ -13,11 +13,11 @@ use std::{fmt, time::Duration};
 pub struct Outage {
     /// When the first failed write was sent, in nanoseconds since the epoch by the agent's clock.
     pub began_unix_ns: u64,
-    /// When the first write after the first failure was acknowledged. This ends the outage for the
-    /// luckiest client.
+    /// When a write was first acknowledged after the *first* failure. Some client could write again
+    /// from then on, but others may still have failed.
     pub first_acknowledged_unix_ns: Option<u64>,
-    /// When the first write after the last failure was acknowledged. This ends the outage for all
-    /// clients.
+    /// When a write was first acknowledged after the *last* failure. This is the end of the outage
+    /// for all clients. `None` if it has not ended.
     pub settled_unix_ns: Option<u64>,
     /// Whether a write was acknowledged after the last failure.
     pub recovered: bool,
@@ -27,8 +27,9 @@ pub struct Outage {
     pub unknown: usize,
     /// The error message of the first failed write.
     pub reason: String,
-    /// The acknowledged writes that a comparison with the data in Redis found lost; their number
-    /// may be zero. `None` if no comparison was made.
+    /// The acknowledged writes that turned out to be lost when the ledger was compared with the
+    /// data in Redis. `None` if no comparison was made. If one found nothing lost, this is a loss
+    /// of zero writes.
     pub loss: Option<Loss>,
 }
 
@@ -60,10 +61,11 @@ impl Outage {
         })
     }
 
-    /// Splits the writes into successive outages, each with its share of the comparison's loss.
+    /// Splits the writes into successive outages. With a `comparison` of the ledger and the data in
+    /// Redis, each outage also gets the lost writes that belong to it.
     ///
-    /// A fault begins a new outage only if Redis was serving again before it. `faults_unix_ns` must
-    /// be in ascending order.
+    /// `faults_unix_ns` has the times at which the test injected its faults, in ascending order. A
+    /// fault begins a new outage only if Redis was serving again before it.
     #[must_use]
     pub fn each(
         writes: &[Write],
@@ -76,6 +78,8 @@ impl Outage {
             let (before_fault, since_fault): (Vec<&Write>, Vec<&Write>) =
                 remaining.iter().copied().partition(|write| write.answered_unix_ns < fault_unix_ns);
             if let Some(outage) = Self::of(before_fault) {
+                // If Redis was still down at this fault, as when a second pod is killed during a
+                // failover, the outage goes on. Its writes stay in `remaining` for the next turn.
                 if !outage.has_ended_by(fault_unix_ns) {
                     continue;
                 }
@@ -120,7 +124,8 @@ impl Outage {
     }
 
     /// Returns the time from the first failure until writes were acknowledged again without further
-    /// failures (the RTO). Returns `None` if the outage has not ended.
+    /// failures. Messages call it the RTO (recovery time objective). Returns `None` if the outage
+    /// has not ended.
     #[must_use]
     pub fn recovery_time(&self) -> Option<Duration> {
         self.settled_unix_ns.map(|ended_unix_ns| {
@@ -128,8 +133,8 @@ impl Outage {
         })
     }
 
-    /// Returns the time from the first lost write until the outage began (the RPO), or zero if
-    /// nothing was lost.
+    /// Returns the time from the first lost write until the outage began, or zero if nothing was
+    /// lost. Messages call it the RPO (recovery point objective).
     #[must_use]
     pub fn recovery_point(&self) -> Duration {
         match &self.loss {

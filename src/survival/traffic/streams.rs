@@ -2,11 +2,12 @@
 //!
 //! It checks the entries with their ids and order, the consumer groups, their deliveries and their
 //! pending entries. A *write* is any command that changes the stream, including `XREADGROUP` (a
-//! *delivery*) and `XACK`. Its `Fate` is acknowledged by Redis, refused, or *unknown* if no answer
-//! came. Data that Redis holds although no client wrote it is called a *phantom*.
+//! *delivery*) and `XACK`. A write is *acknowledged* if Redis confirmed it, which has nothing to do
+//! with `XACK`. Otherwise it was refused, or its result is *unknown* because no answer came. Data
+//! that Redis holds although no client wrote it is called a *phantom*.
 //!
 //! The writes come from the *agent*, the program in the client pod. If an agent died, it may have
-//! sent writes that it never reported; its writes are then *incomplete*.
+//! sent writes that it never reported.
 
 use super::{
     Write,
@@ -104,6 +105,7 @@ impl StoredStream<'_> {
                         format!("entry {id} was {content}, {stored} is there"),
                     );
                 }
+                // Ids must grow with each write. This one is not above an earlier write's id.
                 Some(_) if *id <= highest_id => {
                     let detail = format!(
                         "entry {id} was acknowledged after {highest_id} and stands before it"
@@ -124,11 +126,11 @@ impl StoredStream<'_> {
         comparison: &mut ComparisonBuilder,
         acknowledged_ids: &BTreeSet<EntryId>,
     ) {
-        // Maps the value of each unknown write to whether it was found in the stream.
-        let mut unknown_writes: HashMap<&Content, bool> = HashMap::new();
+        // The value of each `XADD` that got no answer, and whether the stream holds it.
+        let mut is_stored_by_value: HashMap<&Content, bool> = HashMap::new();
         for write in self.writes.iter().filter(|write| write.is_unknown()) {
             if let WriteKind::Add { content, .. } = &write.kind {
-                unknown_writes.insert(content, false);
+                is_stored_by_value.insert(content, false);
             }
         }
 
@@ -136,8 +138,9 @@ impl StoredStream<'_> {
             if acknowledged_ids.contains(id) {
                 continue;
             }
-            match unknown_writes.get_mut(content) {
+            match is_stored_by_value.get_mut(content) {
                 Some(is_stored) if !*is_stored => *is_stored = true,
+                // An earlier entry has this value too, and one write explains only one entry.
                 Some(_) => {
                     comparison.record_phantom(
                         self.db,
@@ -145,6 +148,7 @@ impl StoredStream<'_> {
                         format!("entry {id} is there a second time"),
                     );
                 }
+                // An agent sent this value, and died before it could report the write.
                 None if comparison.is_unreported_write(content) => {
                     let is_stored = true;
                     comparison.record_unanswered(is_stored);
@@ -157,7 +161,7 @@ impl StoredStream<'_> {
             }
         }
 
-        for is_stored in unknown_writes.into_values() {
+        for is_stored in is_stored_by_value.into_values() {
             comparison.record_unanswered(is_stored);
         }
     }
@@ -182,8 +186,11 @@ impl StoredStream<'_> {
         }
 
         for name in self.groups.keys() {
-            let may_be_ours = histories.get(name).is_some_and(|history| history.may_be_created);
-            if !may_be_ours && !comparison.has_incomplete_workload(self.writes) {
+            let has_known_creation =
+                histories.get(name).is_some_and(|history| history.may_be_created);
+            // An agent that died may have created the group without reporting it.
+            let may_be_ours = has_known_creation || comparison.has_incomplete_workload(self.writes);
+            if !may_be_ours {
                 let detail = format!("group {name} is there, and no client made it");
                 comparison.record_phantom(self.db, self.key, detail);
             }
@@ -197,15 +204,15 @@ impl StoredStream<'_> {
         group: &Group,
         history: &GroupHistory<'_>,
     ) {
-        if history.has_unknown_delivery {
+        // An `XREADGROUP` that got no answer, or that a dead agent never reported, may have made
+        // any entry pending.
+        if history.has_unknown_delivery || comparison.has_incomplete_workload(self.writes) {
             return;
         }
 
         let name = &group.name;
         for id in &group.pending {
-            if !history.delivered_entries.contains(id)
-                && !comparison.has_incomplete_workload(self.writes)
-            {
+            if !history.delivered_entries.contains(id) {
                 let detail = format!(
                     "entry {id} is pending in group {name}, and was delivered to no client"
                 );
@@ -261,8 +268,9 @@ impl StoredStream<'_> {
                 // A writer sends `XACK` for a delivery before it asks for the next one. So if its
                 // agent died, only the last delivery can have an `XACK` that was never reported.
                 let is_last = history.last_delivery == Some((write.seed, write.number));
-                let may_be_acked = comparison.has_incomplete_workload(&[write]) && is_last;
-                self.explain_lost_delivery(entries, group, history, may_be_acked)
+                let agent_died = comparison.has_incomplete_workload(&[write]);
+                let may_have_unreported_xack = agent_died && is_last;
+                self.explain_lost_delivery(entries, group, history, may_have_unreported_xack)
             }
             WriteKind::Acknowledge { entries, .. } => {
                 match entries.iter().find(|id| group.pending.contains(id)) {
@@ -277,13 +285,16 @@ impl StoredStream<'_> {
         }
     }
 
-    /// Whether the stored group comes from a later `XGROUP CREATE`, because the stream of
-    /// `creation` was lost.
+    /// Whether the stored group comes from a later `XGROUP CREATE` than `creation`.
+    ///
+    /// For example, Redis restarts without its data, and the client creates the group again. A
+    /// group of that name then exists, although the write `creation` was lost.
     fn was_created_again(&self, creation: &Write) -> bool {
         let later_writes =
             self.writes.iter().filter(|write| write.sent_unix_ns > creation.sent_unix_ns);
         for write in later_writes {
-            // If an entry that the same Redis process added later survived, the group did too.
+            // One Redis process ran `creation` and then added this entry. If the entry survived, so
+            // did the group, which is older.
             let is_same_process = write.run_id.is_some() && write.run_id == creation.run_id;
             if is_same_process
                 && let WriteKind::Add { entry: Some(id), .. } = &write.kind
@@ -300,14 +311,15 @@ impl StoredStream<'_> {
         false
     }
 
-    /// Describes how the group differs from one that has delivered `entries`, if it does. With
-    /// `may_be_acked`, the entries need not be pending any more.
+    /// Describes how the group differs from one that has delivered `entries`, if it does. A
+    /// delivered entry must stay pending until its `XACK`, which cannot be checked if an `XACK` may
+    /// be unreported.
     fn explain_lost_delivery(
         &self,
         entries: &[EntryId],
         group: &Group,
         history: &GroupHistory<'_>,
-        may_be_acked: bool,
+        may_have_unreported_xack: bool,
     ) -> Option<String> {
         let highest_id = entries.iter().max()?;
         if group.last_delivered < *highest_id {
@@ -316,13 +328,13 @@ impl StoredStream<'_> {
         if let Some(explanation) = self.explain_missing_entry(entries) {
             return Some(explanation);
         }
-        if may_be_acked {
+        if may_have_unreported_xack {
             return None;
         }
 
-        let id = entries
-            .iter()
-            .find(|id| !history.xacked_entries.contains(id) && !group.pending.contains(id))?;
+        let mut should_be_pending =
+            entries.iter().filter(|id| !history.xacked_entries.contains(id));
+        let id = should_be_pending.find(|id| !group.pending.contains(id))?;
         Some(format!("entry {id} is not pending"))
     }
 

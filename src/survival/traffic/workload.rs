@@ -65,6 +65,8 @@ impl Place {
             escaped.push(character);
         }
 
+        // A pattern without `{}` needs a wildcard too, for the `:stream` at the end of a stream's
+        // key.
         if escaped.contains("{}") { escaped.replace("{}", "*") } else { escaped + "*" }
     }
 }
@@ -154,7 +156,8 @@ impl Workload {
 }
 
 impl Load {
-    /// Creates a load that sends a command for each number. Arguments may use `{}` and `{value}`.
+    /// Creates a load that sends a command for each number. In the arguments, `{}` stands for the
+    /// number and `{value}` for a generated value.
     #[must_use]
     pub fn command(args: &[&str], numbers: Range<u64>) -> Self {
         let args = args.iter().map(|&arg| arg.to_owned()).collect();

@@ -65,7 +65,9 @@ impl fmt::Display for Progress {
 /// exits.
 pub struct Writing {
     client: Client,
+    /// The id of the request that started the workload in the agent.
     request_id: u64,
+    /// How long the writers may take to finish their last writes after they are asked to stop.
     stop_timeout: Duration,
     /// Whether the workload ends by itself, after a fixed number of writes.
     has_count: bool,
@@ -81,18 +83,24 @@ impl fmt::Debug for Writing {
 }
 
 impl Writing {
-    /// Starts to collect the records of a workload that the agent has been asked to run.
+    /// Starts to collect the records of a workload that the agent has been asked to run. `seed` is
+    /// a number that identifies the workload in each of its writes.
     pub(super) fn start(client: Client, records: Records, workload: Workload, seed: u64) -> Self {
         let request_id = records.id;
         let stop_timeout = workload.limits.total_timeout() * 2 + STOP_GRACE;
         let has_count = workload.count.is_some();
-        let zero_unix_ns = client.link.clock_zero_unix_ns;
+        let clock_zero_unix_ns = client.link.clock_zero_unix_ns;
 
         let planned = Planned { seed, workload, complete: false };
         let ledger = Arc::new(Mutex::new(Ledger { writes: Vec::new(), workloads: vec![planned] }));
         let (sender, progress) = watch::channel(Progress::default());
-        let collector =
-            tokio::spawn(collect_writes(records, zero_unix_ns, seed, Arc::clone(&ledger), sender));
+        let collector = tokio::spawn(collect_writes(
+            records,
+            clock_zero_unix_ns,
+            seed,
+            Arc::clone(&ledger),
+            sender,
+        ));
 
         Self { client, request_id, stop_timeout, has_count, ledger, progress, collector }
     }
@@ -136,15 +144,19 @@ impl Writing {
         Err(TrafficError::TooFew { wanted, waited: limit, seen: latest_progress })
     }
 
-    /// Waits until every writer has had a write acknowledged since its last failure. Returns
-    /// `false` if that does not happen within `limit`.
+    /// Waits until every writer has finished another write, and the last write of each was
+    /// acknowledged. Returns `false` if that does not happen within `limit`.
+    ///
+    /// If the workload has ended, it is enough that the last write of each writer was acknowledged.
     pub async fn settled(&self, limit: Duration) -> bool {
         let mut progress = self.progress.clone();
-        let earlier_writes = lock(&self.ledger).writes.len();
+        let writes_before_wait = lock(&self.ledger).writes.len();
         let until_settled = async {
-            while !lock(&self.ledger).is_settled_since(earlier_writes) {
-                if progress.borrow_and_update().ended || progress.changed().await.is_err() {
-                    // No new write will come, so the earlier ones decide.
+            while !lock(&self.ledger).is_settled_since(writes_before_wait) {
+                let has_ended = progress.borrow_and_update().ended;
+                // This waits for the next write, and fails if the collector is gone.
+                if has_ended || progress.changed().await.is_err() {
+                    // No new write will come, so the writes from before the wait count too.
                     return lock(&self.ledger).is_settled_since(0);
                 }
             }
@@ -207,11 +219,12 @@ impl Drop for Writing {
 /// Adds each write that the agent reports to the ledger, until the workload ends.
 async fn collect_writes(
     mut records: Records,
-    zero_unix_ns: u64,
+    clock_zero_unix_ns: u64,
     seed: u64,
     ledger: Arc<Mutex<Ledger>>,
     progress: watch::Sender<Progress>,
 ) -> Result<(), TrafficError> {
+    // A run id identifies the Redis process behind a connection. Not every server reports one.
     let mut run_ids_by_connection: HashMap<u64, Option<Arc<str>>> = HashMap::new();
     let result = loop {
         match records.next().await {
@@ -224,7 +237,7 @@ async fn collect_writes(
                     None => None,
                 };
                 progress.send_modify(|progress| progress.count(&written.fate));
-                lock(&ledger).writes.push(ledger_entry(written, zero_unix_ns, seed, run_id));
+                lock(&ledger).writes.push(ledger_entry(written, clock_zero_unix_ns, seed, run_id));
             }
             Ok(RecordBody::Done) => {
                 for planned in &mut lock(&ledger).workloads {
@@ -241,9 +254,14 @@ async fn collect_writes(
     result
 }
 
-/// Converts the agent's report of a write. `zero_unix_ns` is the wall-clock time at which the
+/// Converts the agent's report of a write. `clock_zero_unix_ns` is the wall-clock time at which the
 /// agent's monotonic clock was zero.
-fn ledger_entry(written: Written, zero_unix_ns: u64, seed: u64, run_id: Option<Arc<str>>) -> Write {
+fn ledger_entry(
+    written: Written,
+    clock_zero_unix_ns: u64,
+    seed: u64,
+    run_id: Option<Arc<str>>,
+) -> Write {
     let Written { write: number, writer, db, key, kind, fate, sent_ns, answered_ns, .. } = written;
     Write {
         seed,
@@ -253,8 +271,8 @@ fn ledger_entry(written: Written, zero_unix_ns: u64, seed: u64, run_id: Option<A
         key,
         kind,
         fate,
-        sent_unix_ns: zero_unix_ns + sent_ns,
-        answered_unix_ns: zero_unix_ns + answered_ns,
+        sent_unix_ns: clock_zero_unix_ns + sent_ns,
+        answered_unix_ns: clock_zero_unix_ns + answered_ns,
         run_id,
     }
 }

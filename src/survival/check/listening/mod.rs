@@ -15,7 +15,8 @@ use crate::survival::listening::{
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// How long a workload must keep listening. A stuck worker may still block for a moment.
+/// How long a workload must keep listening. A single sample is not enough, because a stuck worker
+/// may still block for a moment.
 pub(in crate::survival) const STEADY_MS: u64 = 5000;
 /// The minimum number of samples from which a level counts as steady.
 const MIN_STEADY_SAMPLES: usize = 6;
@@ -110,6 +111,7 @@ pub(crate) fn usual_level(samples: &[ListeningSample]) -> ListeningLevel {
 fn usual_count(samples: &[ListeningSample], count: fn(&ListeningSample) -> u64) -> u64 {
     let mut counts: Vec<u64> = samples.iter().map(count).collect();
     counts.sort_unstable();
+    // Skip the lowest fifth. All remaining counts are at least as high as the first of them.
     counts.get(counts.len() / 5).copied().unwrap_or(0)
 }
 
@@ -125,8 +127,9 @@ fn steady_since(samples: &[ListeningSample], level: ListeningLevel) -> Option<u6
 }
 
 impl ListeningWorkload {
-    /// Whether the workload asked for jobs before the fault. In some sample, one of its connections
-    /// was blocked, or had asked for a job with its last command.
+    /// Whether the workload asked for jobs before the fault. That is so if, in some sample, one of
+    /// its connections was blocked, or its last command was a *pop*: a request for a job, such as
+    /// `BRPOP`.
     fn takes_jobs(&self) -> bool {
         self.before.iter().any(|sample| sample.level.blocked > 0 || sample.popped_s.is_some())
     }
@@ -135,7 +138,9 @@ impl ListeningWorkload {
     /// listen steadily.
     pub(crate) fn baseline(&self) -> Option<ListeningLevel> {
         let level = usual_level(&self.before);
-        // For a workload that takes jobs, subscriptions alone prove nothing.
+        // Take a worker that is subscribed, but is too busy with jobs to be blocked. If it stopped
+        // taking jobs after the fault and only subscribed again, it would still reach this level
+        // and pass. So its subscriptions alone are no baseline.
         if level.blocked == 0 && self.takes_jobs() {
             return None;
         }
@@ -161,8 +166,11 @@ impl ListeningWorkload {
     }
 
     /// Returns `Exits` if the workload ran before the fault, has failed since, and is not
-    /// restarted. Such a workload takes no more jobs, so it does not matter whether it used to
-    /// block or to poll.
+    /// restarted.
+    ///
+    /// This needs no baseline. Even a worker that only polled, and so never counted as listening,
+    /// clearly takes no more jobs. An exit with code 0 does not count here, because the workload
+    /// may have finished its work.
     fn fatal_exit(&self) -> Option<ListeningResult> {
         let last_before = self.before.last()?;
         let was_up = last_before.pods >= SlowestPodState::Running && last_before.restarts == 0;
@@ -184,10 +192,12 @@ impl ListeningWorkload {
         let latest = self.after.last()?;
         let restarts = self.restarts();
         let has_exited_since_fault = restarts > 0 || latest.pods < SlowestPodState::Running;
+        // Otherwise `last_exit` may be left over from before the fault.
         let exit_code = if has_exited_since_fault { self.last_exit } else { None };
 
+        let restart_policy = &self.restart;
         if let Some(exit_code) = exit_code
-            && !self.restart.restarts_after(exit_code)
+            && !restart_policy.restarts_after(exit_code)
         {
             return Some(ListeningResult::Exits { exit_code });
         }
@@ -209,6 +219,8 @@ impl ListeningRecord {
             return result;
         }
 
+        // The workload is not back at its baseline. That is a failure, unless there are too few
+        // samples or the workload is only busy.
         match recent_samples(&workload.after) {
             None => ListeningResult::NotTested {
                 reason: "Redis did not answer CLIENT LIST after the fault".into(),
@@ -229,13 +241,16 @@ impl ListeningRecord {
         if let Some(why_not_watched) = &workload.obstacle {
             return Some(ListeningResult::NotTested { reason: why_not_watched.clone() });
         }
-        if workload.baseline().is_some() && !self.has_unexplained_pops() {
+        let is_testable = workload.baseline().is_some() && !self.has_unexplained_pops();
+        if is_testable {
             return None;
         }
 
         // The workload cannot be tested. The rest of this function finds the reason.
         let last_before = workload.before.last().copied().unwrap_or_default();
-        if last_before.pods < SlowestPodState::Running || last_before.restarts > 1 {
+        let is_down = last_before.pods < SlowestPodState::Running;
+        let keeps_restarting = last_before.restarts > 1;
+        if is_down || keeps_restarting {
             let why_not_running = workload.trouble.as_deref().unwrap_or("it has no pod");
             return Some(ListeningResult::NotTested {
                 reason: format!("it does not start: {why_not_running}"),
@@ -266,8 +281,12 @@ impl ListeningRecord {
         Some(ListeningResult::NoWorker { reason: reason.into() })
     }
 
-    /// Whether Redis served blocking pops, although no client was seen to take jobs. Any of the
-    /// workloads may then be taking jobs unseen.
+    /// Whether Redis served blocking pops, such as `BRPOP`, although no client was seen to take
+    /// jobs.
+    ///
+    /// For example, a worker may be in one long job during all samples, and show only its
+    /// subscription. Any of the workloads could be that worker, so none may pass on its
+    /// subscriptions.
     fn has_unexplained_pops(&self) -> bool {
         let has_listener_outside_workloads = self.other_address.is_some();
         self.served_pops
@@ -275,13 +294,17 @@ impl ListeningRecord {
             && !self.workloads.iter().any(ListeningWorkload::takes_jobs)
     }
 
-    /// Whether the workload listens now and then, or keeps asking for jobs without being refused.
+    /// Whether the workload may be below its earlier level only because it is working on jobs. In
+    /// more than a fifth of the `recent` samples, it must reach that level or have just asked for a
+    /// job.
     fn is_busy(&self, workload: &ListeningWorkload, recent: &[ListeningSample]) -> bool {
         let level_before = usual_level(&workload.before);
+        // Working on a job does not end a subscription, so a lost one is a real failure.
         if usual_level(recent).subscriptions < level_before.subscriptions {
             return false;
         }
 
+        // A worker that gets NOGROUP for every read keeps asking for jobs, but never receives one.
         let is_refused = self.errors_of(workload).values().sum::<u64>() >= REPEATED_ERRORS;
         let mut active_samples = 0;
         for sample in recent {

@@ -28,6 +28,7 @@ const CANNOT_CONNECT: &str = "cannot connect to";
 
 /// Whether the error says that a command or an HTTP request failed before it was sent.
 pub(crate) fn was_not_sent(reason: &str) -> bool {
+    // An HTTP request that timed out while it connected has `: not connected` in its error.
     reason.contains(CANNOT_CONNECT) || reason.contains(&format!(": not {}", super::http::CONNECTED))
 }
 
@@ -36,8 +37,9 @@ pub(crate) fn is_unresolved(reason: &str) -> bool {
     reason.contains(UNRESOLVED)
 }
 
-/// Whether the error says that no server was reached at all. On a busy machine, that can happen
-/// with a healthy server too.
+/// Whether the error says that the name lookup failed or that connecting timed out. On a busy
+/// machine, both can happen with a healthy server too. Unlike [`was_not_sent`], this is false for a
+/// connection that was refused.
 pub(in crate::survival::traffic) fn connect_failed(reason: &str) -> bool {
     reason.contains(UNRESOLVED) || reason.contains(CONNECT_TIMED_OUT)
 }
@@ -118,7 +120,8 @@ impl RedisConnection {
             (None, Some(password)) => commands.push(vec!["AUTH", password]),
             (_, None) => {}
         }
-        // A user who may not run SELECT can still use database 0.
+        // Database 0 is the default. Selecting it anyway would fail for a user who may not run
+        // SELECT.
         if address.db != 0 {
             commands.push(vec!["SELECT", &db]);
         }
@@ -135,6 +138,8 @@ impl RedisConnection {
                 ("INFO", Value::Bytes(info)) => self.run_id = parse_run_id(&info.text()),
                 // A user who may not run INFO can still write.
                 ("INFO", reply) if is_unavailable(&reply) => {}
+                // Redis refused the handshake, for example with `WRONGPASS`. `NotSent` refers to
+                // the caller's command, which has not been sent yet.
                 (_, Value::Error(message)) => return Err(ExchangeError::NotSent(message)),
                 ("AUTH" | "SELECT", Value::Status(_)) => {}
                 (name, other) => {
@@ -147,8 +152,9 @@ impl RedisConnection {
         Ok(())
     }
 
-    /// Marks an error as one of the handshake. If the server rejected the TLS session, the commands
-    /// count as not sent.
+    /// Adds `(handshake)` to the error's text. If the server rejected the TLS session, as it does
+    /// when it requires a client certificate, the error also becomes `NotSent`: bytes have left,
+    /// but Redis cannot have read a command.
     fn handshake_error(&self, error: ExchangeError) -> ExchangeError {
         match error {
             ExchangeError::Unknown(reason) if !self.stream.was_tls_rejected() => {
@@ -184,8 +190,9 @@ impl RedisConnection {
         }
     }
 
-    /// Returns the name that a command was renamed to. Returns `None` for a disabled command too,
-    /// so that it is sent under its usual name and Redis' error names it.
+    /// Returns the name that `rename-command` has given to a command, or `None` to send it under
+    /// its usual name. A disabled command is sent under its usual name too, so that Redis' error
+    /// says which command is unknown.
     fn new_name_of(&self, command: &[u8]) -> Option<&str> {
         if self.renamed_commands.is_empty() {
             return None;

@@ -21,7 +21,7 @@ use tokio::{
 };
 
 /// The delay before the next server is asked. A healthy server has answered by then, so the others
-/// are not asked and keep their time for a failover.
+/// are usually not asked at all. That spares them load while they may be busy with a failover.
 const HEAD_START: Duration = Duration::from_millis(10);
 /// The same delay with TLS, where each attempt costs a handshake.
 const HEAD_START_OVER_TLS: Duration = Duration::from_millis(100);
@@ -59,7 +59,8 @@ async fn race<T>(
     login: &RedisAddress,
     limits: Limits,
 ) -> Result<T, String> {
-    // Begin with a random server, because an isolated one keeps reporting an old master.
+    // Begin with a random server. A Sentinel that is cut off from the others keeps reporting the
+    // old master, so a client that always asked it first would never find the new one.
     let first_index = random_index(attempts.len());
     attempts.rotate_left(first_index);
 
@@ -71,17 +72,19 @@ async fn race<T>(
         delay += head_start;
     }
 
+    let all_head_starts = delay;
     let mut errors = Vec::new();
-    let mut deadline = Instant::now() + delay + limits.total_timeout();
+    let mut deadline = Instant::now() + all_head_starts + limits.total_timeout();
     while let Ok(Some(result)) = timeout_at(deadline, running.next()).await {
         match result {
             Ok(success) => return Ok(success),
             Err(error) if errors.contains(&error) => {}
-            // A node has answered that the cluster is down. That error goes first in the message.
-            // The deadline is shortened, because waiting for dead nodes now would lengthen the
-            // measured outage.
+            // A node has answered that the cluster is down. That error explains most, so it goes
+            // first. The remaining nodes get only a short time: the cluster may recover while the
+            // client waits for a dead node, and the measured outage would then be too long.
             Err(error) if error.starts_with("CLUSTERDOWN") => {
-                deadline = deadline.min(Instant::now() + delay + limits.connect_timeout() / 10);
+                let short_wait = limits.connect_timeout() / 10;
+                deadline = deadline.min(Instant::now() + all_head_starts + short_wait);
                 errors.insert(0, error);
             }
             Err(error) => errors.push(error),
@@ -92,6 +95,7 @@ async fn race<T>(
 
 /// Returns a random index below `length`, or 0 if `length` is 0.
 fn random_index(length: usize) -> usize {
+    // Each `RandomState` has other random keys, so the hash of any value serves as a random number.
     let random = RandomState::new().hash_one(length);
     usize::try_from(random % (length.max(1) as u64)).unwrap_or_default()
 }
@@ -103,8 +107,9 @@ async fn start_after<F: Future>(delay: Duration, attempt: F) -> F::Output {
     attempt.await
 }
 
-/// Calls `ask` for these hosts until one call succeeds. For a host name with several addresses,
-/// such as that of a headless Service, every address is a candidate.
+/// Calls `ask` for these hosts until one call succeeds. A host name may have several addresses, as
+/// that of a headless Service does. So there are two races: one among the hosts, and within each
+/// host one among its addresses.
 async fn ask_until_one_succeeds<T, F>(
     hosts: &[(String, u16)],
     login: &RedisAddress,
@@ -128,7 +133,8 @@ where
     race(attempts_by_host, login, limits).await
 }
 
-/// Returns one address for each IP address of the host. TLS still expects the host's name.
+/// Returns one address for each IP address of the host. The server's certificate is still checked
+/// against the host's name, not against the IP address.
 async fn resolve(mut address: RedisAddress, limits: Limits) -> std::io::Result<Vec<RedisAddress>> {
     if let Some(tls) = &mut address.tls {
         tls.trust.name.get_or_insert_with(|| address.host.clone());
@@ -144,7 +150,8 @@ async fn resolve(mut address: RedisAddress, limits: Limits) -> std::io::Result<V
 fn announced_address(login: &RedisAddress, host: &str, port: u16) -> RedisAddress {
     let mut address = login.with_server(host, port);
     if let Some(tls) = &mut address.tls {
-        // Without a fixed name, TLS expects the host that is connected to.
+        // `login` may still have the name of the server that was asked. Without a name, the
+        // certificate is checked against `host`.
         tls.trust.name = None;
     }
     address
@@ -220,13 +227,14 @@ async fn follow_redirects(
         let Value::Error(error) = connection.command(&["GET", key]).await? else {
             return Ok(connection);
         };
-        // Only the owner of the key's slot gives these errors.
+        // Only the owner of the key's slot gives these errors: `WRONGTYPE` if the key is not a
+        // string, and `ASK` while the slot moves to another node.
         if error.starts_with("WRONGTYPE") || error.starts_with("ASK") {
             return Ok(connection);
         }
 
         let (host, port) = parse_redirect(&error).ok_or(error)?;
-        // An empty host means the host that answered.
+        // An empty host, as in `MOVED 3999 :6380`, means the host that answered.
         node = if host.is_empty() {
             node.with_server(&node.host, port)
         } else {
@@ -242,6 +250,8 @@ async fn follow_redirects(
 /// Returns the host and port in an error such as `MOVED 3999 10.0.0.1:6379`, or `None` if the error
 /// is not a redirect.
 fn parse_redirect(message: &str) -> Option<(String, u16)> {
+    // The `redis` crate can parse a redirect, so the message is turned back into a RESP error for
+    // it.
     let error = redis::parse_redis_value(format!("-{message}\r\n").as_bytes())
         .and_then(redis::Value::extract_error)
         .err()?;

@@ -77,14 +77,15 @@ pub fn main() -> ExitCode {
     // A DNS lookup that hangs must not keep the agent alive.
     runtime.shutdown_background();
 
-    match output_thread.join() {
-        Ok(Ok(())) => ExitCode::SUCCESS,
-        Ok(Err(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
-        Ok(Err(error)) => {
+    let Ok(output_result) = output_thread.join() else { return ExitCode::FAILURE };
+    match output_result {
+        Ok(()) => ExitCode::SUCCESS,
+        // The driver has closed its end of the pipe, so it wants no more records.
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        Err(error) => {
             eprintln!("agent: cannot write: {error}");
             ExitCode::FAILURE
         }
-        Err(_) => ExitCode::FAILURE,
     }
 }
 
@@ -114,6 +115,7 @@ async fn serve(mut requests: mpsc::Receiver<Result<AgentRequest, String>>, outpu
         sessions: Sessions::default(),
     };
     let mut tasks = JoinSet::new();
+    // The channel that stops each long-running request, by the id of that request.
     let mut stop_signals: HashMap<u64, watch::Sender<bool>> = HashMap::new();
 
     let hello =
@@ -140,12 +142,14 @@ async fn serve(mut requests: mpsc::Receiver<Result<AgentRequest, String>>, outpu
             None => break,
         };
 
-        // Pass a stop request on to its target, and make the new request stoppable in turn.
+        // A stop request names an earlier request, such as a series of writes, that is to end.
         if let Op::Stop { of: target_id } = &request.op
             && let Some(stop_signal) = stop_signals.remove(target_id)
         {
             stop_signal.send_replace(true);
         }
+
+        // Every request gets a receiver, but only the long-running ones listen to it.
         let (stop_signal, stopped) = watch::channel(false);
         if can_be_stopped(&request.op) {
             stop_signals.insert(request.id, stop_signal);
@@ -166,7 +170,9 @@ async fn serve(mut requests: mpsc::Receiver<Result<AgentRequest, String>>, outpu
 #[derive(Clone)]
 struct AgentState {
     clock: AgentClock,
+    /// The open connections on which the agent only forwards bytes between the driver and Redis.
     relays: Relays,
+    /// The named connections that stay open from one command of a feature file to the next.
     sessions: Sessions,
 }
 
@@ -175,7 +181,8 @@ fn can_be_stopped(operation: &Op) -> bool {
     matches!(operation, Op::Write(_) | Op::Hold { .. } | Op::Observe { .. } | Op::Relay { .. })
 }
 
-/// Runs one request and sends its records, the last of which is `done`.
+/// Runs one request and sends its records, the last of which is `done`. The value in `stopped`
+/// becomes `true` when the driver asks to stop this request.
 async fn run_request(
     request: AgentRequest,
     state: &AgentState,
@@ -224,6 +231,7 @@ async fn run_request(
 }
 
 /// Waits for all tasks. If one panics, this sends a `failed` record and the others keep running.
+/// Returns an error if any task found the output closed.
 async fn join_tasks(
     mut tasks: JoinSet<Result<(), OutputClosed>>,
     task_name: &str,
@@ -286,7 +294,9 @@ async fn collect_answers(
     Ok(())
 }
 
-/// Classifies the result of a command as answered, refused or unknown.
+/// Classifies the result of a command as answered, refused or unknown. A command that was never
+/// sent counts as refused, because it certainly did not run. One that was sent but got no reply is
+/// unknown, because it may have run.
 fn classify_reply(reply: Result<Value, ExchangeError>) -> Answer {
     match reply {
         Ok(Value::Error(message)) => Answer::Refused(message),

@@ -20,8 +20,8 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-/// The name of a key that never exists. Deleting it changes nothing, but a server that refuses
-/// writes refuses that too. So it tests whether a server accepts writes.
+/// The name of a key that never exists. It tests whether a server accepts writes: deleting it
+/// changes nothing, but a server that refuses writes refuses that too.
 pub const NOBODYS: &str = "redis-conformance:nobody-has-this-key";
 
 /// The minimum time between two attempts to subscribe to a Sentinel.
@@ -42,7 +42,8 @@ pub(super) async fn run(
     let mut tasks = JoinSet::new();
     for (index, server) in servers.into_iter().enumerate() {
         let observer = ServerObserver { index, server, limits, sink: sink.clone(), clock };
-        if observer.server.sentinel_of.is_some() {
+        let is_sentinel = observer.server.sentinel_of.is_some();
+        if is_sentinel {
             tasks.spawn(observer.clone().listen_until_stopped(stopped.clone()));
         }
         tasks.spawn(observer.poll_until_stopped(stopped.clone(), poll_interval));
@@ -64,6 +65,10 @@ struct ServerObserver {
 
 impl ServerObserver {
     /// Polls the server. Reports a period when the state changes, and the last one when stopped.
+    ///
+    /// A period covers only the time in which the state is certain. It begins when the first answer
+    /// with that state arrives, and ends when the last poll with that state was sent. Its field
+    /// `standing` is the state.
     async fn poll_until_stopped(
         self,
         mut stopped: watch::Receiver<bool>,
@@ -80,13 +85,13 @@ impl ServerObserver {
                 _ = stopped.changed() => break,
             }
 
-            let asked_ns = self.clock.now_ns();
+            let poll_sent_ns = self.clock.now_ns();
             // Stopping must not wait for a server that is frozen or gone.
             let state = tokio::select! {
                 state = self.query_state(&mut idle_connection) => state.unwrap_or(ServerState::Silent),
                 _ = stopped.changed() => {
-                    // If the server was silent, it has not answered this poll either. So its
-                    // silence lasts until now.
+                    // The stop came while a poll was waiting for its answer. If the server was
+                    // already silent, as a frozen pod is, this wait is part of its silence.
                     if let Some(period) = &mut current_period
                         && period.standing == ServerState::Silent
                     {
@@ -100,7 +105,7 @@ impl ServerObserver {
             if let Some(period) = &mut current_period
                 && period.standing == state
             {
-                period.until_ns = asked_ns;
+                period.until_ns = poll_sent_ns;
                 continue;
             }
 
@@ -121,8 +126,10 @@ impl ServerObserver {
         }
     }
 
-    /// Asks the server for its state. Returns `None` if it gives no complete answer. The connection
-    /// is put back into `idle_connection` only if it did.
+    /// Asks the server for its state. Returns `None` if it gives no complete answer.
+    ///
+    /// `idle_connection` keeps the connection from one poll to the next. After a failure it is left
+    /// empty, so that the next poll connects again.
     async fn query_state(
         &self,
         idle_connection: &mut Option<RedisConnection>,
@@ -166,11 +173,14 @@ impl ServerObserver {
                         self.report_event(channel, message).await?;
                     }
                 }
-                // The Sentinel would refuse again. This record explains why no events follow.
+                // The Sentinel has refused, for example because the user may not subscribe, and it
+                // would refuse again. The refusal is reported as an event on a channel named after
+                // the command, to explain why no real events follow.
                 Ok(refusal) => {
                     let message = format!("{refusal:?}");
                     return self.report_event(SUBSCRIBE.to_owned(), message).await;
                 }
+                // The connection broke. The next turn of the loop opens a new one.
                 Err(_) => {}
             }
         }
@@ -201,8 +211,8 @@ async fn next_event(connection: &mut RedisConnection) -> Option<(String, String)
     loop {
         let reply = match connection.read_reply(connection.reply_deadline()).await {
             Ok(reply) => reply,
-            // A healthy Sentinel without events is as silent as a dead connection. PING
-            // distinguishes the two.
+            // The read also times out if a healthy Sentinel has no events. Unlike a dead
+            // connection, that Sentinel answers `PING`, and the loop goes on.
             Err(_) => connection.command(&["PING"]).await.ok()?,
         };
         if let Some([kind, _pattern, channel, message]) = reply.array()
@@ -222,6 +232,7 @@ async fn query_sentinel(
         connection.command(&["SENTINEL", "get-master-addr-by-name", master_name]).await.ok()?;
     let master_address = match reply.array() {
         Some([host, port]) => format!("{}:{}", host.text()?, port.text()?),
+        // The reply is nil if the Sentinel monitors no master of this name.
         _ => "nobody".into(),
     };
     Some(ServerState::Sentinel { names: master_address })
@@ -229,7 +240,8 @@ async fn query_sentinel(
 
 /// Asks a Redis server for its role, and tests whether it accepts writes.
 async fn query_redis(connection: &mut RedisConnection) -> Option<ServerState> {
-    let replies = connection.pipeline(&[vec!["ROLE"], vec!["UNLINK", NOBODYS]]).await.ok()?;
+    let harmless_write = vec!["UNLINK", NOBODYS];
+    let replies = connection.pipeline(&[vec!["ROLE"], harmless_write]).await.ok()?;
     let [role_reply, write_reply] = replies.as_slice() else { return None };
     let (role, details) = role_reply.array()?.split_first()?;
 

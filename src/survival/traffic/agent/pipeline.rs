@@ -1,8 +1,9 @@
-//! Sends one command for each number in a range, and counts the replies in a `Tally`.
+//! Sends one command for each number in a range, and counts the replies in a `Tally`. For example,
+//! `SET key:{} {value}` for the numbers 0 to 999 writes a thousand keys.
 //!
-//! The agent, the program that runs in a client pod, uses this to load, fill and touch many keys
-//! quickly. Several connections take batches of numbers from a shared counter, and pipeline each
-//! batch. A *hit* is a number whose reply was not nil, 0 or an error.
+//! The agent, the program that runs in a client pod, uses this to write or read many keys quickly.
+//! Several connections take batches of numbers from a shared counter, and pipeline each batch. A
+//! `Pipeline` holds the settings, and its `load` is the command with the range.
 
 use super::{
     connection::{ExchangeError, RedisConnection},
@@ -43,7 +44,8 @@ pub(super) async fn run(pipeline: Pipeline) -> Tally {
     total
 }
 
-/// Sorts inclusive ranges, and joins those that follow each other without a gap.
+/// Sorts inclusive ranges, and joins those that follow each other without a gap: `(1, 2)` and
+/// `(3, 3)` become `(1, 3)`.
 fn join_adjacent_ranges(mut ranges: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
     ranges.sort_unstable();
 
@@ -120,12 +122,16 @@ async fn send_batch(
     Ok(connection)
 }
 
-/// Returns the command for one number, with `{}` and `{value}` replaced.
+/// Returns the command for one number. `{}` is replaced by the number, and the argument `{value}`
+/// by a value that is generated from it.
 fn command_args(pipeline: &Pipeline, number: u64) -> Vec<Vec<u8>> {
     let mut args = Vec::with_capacity(pipeline.load.args.len());
     for template in &pipeline.load.args {
         if template == "{value}" {
-            args.push(value::generate("{}", pipeline.seed, number, value_length(pipeline, number)));
+            // With this template, the value is only a token that identifies it, and padding.
+            let value_template = "{}";
+            let length = value_length(pipeline, number);
+            args.push(value::generate(value_template, pipeline.seed, number, length));
         } else {
             args.push(template.replace("{}", &number.to_string()).into_bytes());
         }
@@ -136,13 +142,18 @@ fn command_args(pipeline: &Pipeline, number: u64) -> Vec<Vec<u8>> {
 /// Returns the length of a number's value. Consecutive numbers get unrelated lengths, which are the
 /// same in every run.
 fn value_length(pipeline: &Pipeline, number: u64) -> usize {
-    // The high bits of the product are the well-mixed ones.
+    // The multiplication scatters the numbers. The shift drops the low bits, which are the least
+    // scattered.
     let hash = number.wrapping_mul(value::HASH_MULTIPLIER) >> 33;
-    let extra_bytes = usize::try_from(hash).unwrap_or_default() % (pipeline.load.value_spread + 1);
+    let max_extra_bytes = pipeline.load.value_spread;
+    let extra_bytes = usize::try_from(hash).unwrap_or_default() % (max_extra_bytes + 1);
     pipeline.load.value_bytes + extra_bytes
 }
 
 impl Tally {
+    /// Counts a reply that is not an error. Unless it is nil or 0, the number is also a *hit*: for
+    /// `GET` or `EXISTS`, its key was found. Each hit is stored as a range of one number, and `run`
+    /// joins the ranges at the end.
     fn count_acknowledged(&mut self, number: u64, reply: &Value) {
         self.acknowledged += 1;
         if reply.is_hit() {
@@ -166,6 +177,7 @@ impl Tally {
         for (message, count) in other.refused {
             self.count_refused(count, message);
         }
+        // `first_unknown` is set whenever a tally has commands without a reply.
         if let Some(reason) = other.first_unknown {
             self.count_unknown(other.unknown, &reason);
         }

@@ -72,19 +72,21 @@ impl From<ExchangeError> for ReadBackError {
 
 /// Tries to connect until the connect timeout has passed.
 ///
-/// After a restart of a whole cluster, its DNS names come and go for some seconds. This request is
-/// about the data that Redis holds, not about when Redis can be reached.
+/// After a restart of a whole cluster, its DNS names come and go for some seconds. A single attempt
+/// could fail then, although Redis is up and holds all its data.
 async fn connect_with_retries(
     address: &RedisAddress,
     limits: Limits,
 ) -> Result<RedisConnection, TimedOut> {
-    // `met` repeats the attempt until it is ready, or until the time is up.
+    let awaited = format!("a connection to {address:?}");
     Until::within(limits.connect_timeout())
         .every(RECONNECT_INTERVAL)
-        .met(format!("a connection to {address:?}"), || try_to_connect(address, limits))
+        .met(awaited, || try_to_connect(address, limits))
         .await
 }
 
+/// Makes one attempt to connect. A failure is `Look::NotYet`, which makes `Until` try again. This
+/// never returns an error, because that would end the wait.
 async fn try_to_connect(
     address: &RedisAddress,
     limits: Limits,
@@ -107,12 +109,13 @@ async fn report_database(
 
     for batch in keys.chunks(KEYS_PER_BATCH) {
         let types = read_types(&mut connection, batch).await?;
-        let mut strings = read_strings(&mut connection, batch, &types).await?.into_iter();
+        // Only the strings have a reply here, in the order of their keys.
+        let mut get_replies = read_strings(&mut connection, batch, &types).await?.into_iter();
 
         for (key, type_reply) in batch.iter().zip(types) {
             let stored = match type_reply.text().as_deref() {
                 Some("none") => StoredValue::Nothing,
-                Some("string") => parse_string(strings.next())?,
+                Some("string") => parse_string(get_replies.next())?,
                 Some("stream") => read_stream(&mut connection, key).await?,
                 Some(other) => StoredValue::Other { of_type: other.to_owned() },
                 None => return Err(unexpected_reply(&["TYPE", key], &type_reply).into()),
@@ -125,7 +128,8 @@ async fn report_database(
     Ok(())
 }
 
-/// Returns the reply to `TYPE` for each key.
+/// Returns the reply to `TYPE` for each key. If the server does not allow `TYPE`, every key is
+/// assumed to be a string.
 async fn read_types(
     connection: &mut RedisConnection,
     keys: &[String],
@@ -133,7 +137,8 @@ async fn read_types(
     let commands: Vec<Vec<&str>> = keys.iter().map(|key| vec!["TYPE", key]).collect();
     let mut types = connection.pipeline(&commands).await?;
 
-    // Without TYPE, only strings can be read. GET fails for any other type.
+    // `TYPE` may be disabled, forbidden by an ACL or unknown to a proxy. If the assumption is wrong
+    // for a key, its `GET` fails, and so does the request.
     for type_reply in &mut types {
         if is_unavailable(type_reply) {
             *type_reply = Value::Status("string".into());
@@ -158,8 +163,8 @@ async fn read_strings(
     connection.pipeline(&commands).await
 }
 
-/// Returns the keys that match one of the patterns and are not in `known`. Finds none if `SCAN` is
-/// unavailable.
+/// Returns the keys that match one of the patterns and are not in `known_keys`. Finds none if the
+/// server does not allow `SCAN`.
 async fn scan_other_keys(
     connection: &mut RedisConnection,
     known_keys: &[String],
@@ -213,13 +218,14 @@ fn parse_string(get_reply: Option<Value>) -> Result<StoredValue, String> {
 async fn read_stream(connection: &mut RedisConnection, key: &str) -> Result<StoredValue, String> {
     let mut result = read_entries_and_groups(connection, key).await;
 
-    // Redis gives this error both for a missing group and for a missing key. Reading again shows
-    // what is left.
+    // If the stream vanishes after its groups were listed, `XPENDING` fails with `NOGROUP`. It does
+    // the same if only the group is gone, so a second reading must show what is left.
     if result.as_ref().is_err_and(|reason| reason.contains("NOGROUP")) {
         result = read_entries_and_groups(connection, key).await;
     }
 
     match result {
+        // This is how `XINFO GROUPS` says that the stream is gone.
         Err(reason) if reason.contains("ERR no such key") => Ok(StoredValue::Nothing),
         other => other,
     }
@@ -251,6 +257,7 @@ async fn read_group(
     let last_id = field_text(group_info, "last-delivered-id").ok_or_else(malformed)?;
     let last_delivered = last_id.parse::<EntryId>().map_err(|error| format!("{error}"))?;
 
+    // Only the ids are needed, so nothing is extracted from the entries.
     let pending_entries =
         read_pages(connection, &["XPENDING", key, &name], &[ENTRIES_PER_PAGE], |_| ()).await?;
     let pending = pending_entries.into_iter().map(|(id, ())| id).collect();
@@ -263,8 +270,12 @@ fn field_text(reply: &Value, name: &str) -> Option<String> {
     pair.get(1)?.text()
 }
 
-/// Repeats the command `<before_range> <from> + <after_range>` until it returns no more entries.
-/// Returns each entry's id together with the result of `extract` for that entry.
+/// Reads a list of stream entries page by page. Returns each entry's id together with the result of
+/// `extract` for that entry.
+///
+/// Each command is `before_range`, a range of ids, and `after_range`. In
+/// `XRANGE key - + COUNT 500`, the range `- +` means all ids. Each later page starts after the last
+/// id of the previous one.
 async fn read_pages<T>(
     connection: &mut RedisConnection,
     before_range: &[&str],

@@ -7,9 +7,11 @@
 
 use super::wire::{Bytes, ReplyTree, Value};
 
-/// The maximum nesting of a reply. `XPENDING` and `XRANGE` need four levels.
+/// The maximum nesting of a `Value`, the reply to one of the agent's own commands. `XPENDING` and
+/// `XRANGE` need four levels.
 const MAX_DEPTH: usize = 8;
-/// The maximum nesting for commands from feature files. `COMMAND DOCS` needs about twelve levels.
+/// The maximum nesting of a `ReplyTree`, the reply to a command that a user wrote in a feature
+/// file. That may be any command, and `COMMAND DOCS` needs about twelve levels.
 const MAX_TREE_DEPTH: usize = 24;
 /// Redis' own limit for the length of a string.
 const MAX_STRING_BYTES: usize = 512 * 1024 * 1024;
@@ -52,7 +54,7 @@ pub(super) fn parse_tree(bytes: &[u8]) -> Parsed<ReplyTree> {
 
 /// Parses a reply that is nested in `depth` others.
 fn parse_subtree(bytes: &[u8], depth: usize) -> Parsed<ReplyTree> {
-    // The types with children are array, push, set and map.
+    // The types with children are array (`*`), push (`>`), set (`~`) and map (`%`).
     let Some(type_byte @ (b'*' | b'>' | b'~' | b'%')) = bytes.first() else {
         let scalar = parse_scalar(bytes)?;
         return Ok(scalar.map(|(value, consumed)| (ReplyTree::Leaf(value), consumed)));
@@ -89,7 +91,8 @@ fn parse_subtree(bytes: &[u8], depth: usize) -> Parsed<ReplyTree> {
 /// Parses a reply without children. A RESP 3 scalar becomes the value that Redis would send for it
 /// in RESP 2.
 fn parse_scalar(bytes: &[u8]) -> Parsed {
-    // The scalars that only RESP 3 has are null, boolean, double, big number and verbatim string.
+    // Only RESP 3 has null (`_`), boolean (`#`), double (`,`), big number (`(`) and verbatim string
+    // (`=`). Any other scalar is the same as in RESP 2.
     let Some(type_byte @ (b'_' | b'#' | b',' | b'(' | b'=')) = bytes.first() else {
         return parse(bytes);
     };

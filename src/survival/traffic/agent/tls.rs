@@ -19,10 +19,12 @@ use tokio_rustls::rustls::{
 /// Builds the configuration for one connection. Errors never quote PEM text, which may hold a
 /// private key.
 pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
-    let trusted_certificates = parse_certificates(&tls.trust.authority);
+    let ca_bundle_pem = &tls.trust.authority;
+    let trusted_certificates = parse_certificates(ca_bundle_pem);
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted_certificates.iter().cloned());
-    if roots.is_empty() && tls.verify != TlsVerification::Nothing {
+    let needs_ca = tls.verify != TlsVerification::Nothing;
+    if needs_ca && roots.is_empty() {
         return Err("there is no readable CA certificate for TLS".into());
     }
 
@@ -46,12 +48,13 @@ pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
         None => builder.with_no_client_auth(),
         Some((chain_pem, key_pem)) => {
             let identity = load_identity(chain_pem, key_pem, key_provider)?;
-            // `with_client_auth_cert` refuses X.509 v1, which Redis accepts.
+            // The usual method, `with_client_auth_cert`, refuses a certificate in the old format
+            // X.509 v1, although Redis accepts it.
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
         }
     };
 
-    // Each connection must verify the certificate that the server has now.
+    // A resumed session skips the certificate check, so it would miss a replaced certificate.
     config.resumption = Resumption::disabled();
     Ok(config)
 }
@@ -70,8 +73,8 @@ fn load_identity(
     Ok(CertifiedKey::new(parse_certificates(chain_pem), signing_key))
 }
 
-/// Returns the certificates of a PEM bundle. Unreadable ones are skipped, so that a placeholder in
-/// one Secret does not hide the others.
+/// Returns the certificates of a PEM bundle, and skips unreadable ones. The bundle may be joined
+/// from several Kubernetes Secrets, and a placeholder in one of them must not hide the others.
 fn parse_certificates(pem: &str) -> Vec<CertificateDer<'static>> {
     pem.split_inclusive("-----END CERTIFICATE-----")
         .filter_map(|block| CertificateDer::from_pem_slice(block.as_bytes()).ok())
@@ -130,6 +133,7 @@ impl ServerCertVerifier for AnyHostNameVerifier {
 
         match self.verify_chain(certificate, intermediates, now) {
             Ok(()) => Ok(ServerCertVerified::assertion()),
+            // An expired certificate must fail here, or the next arm could accept it.
             Err(expired @ Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
                 Err(expired)
             }
@@ -146,8 +150,9 @@ impl ServerCertVerifier for AnyHostNameVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        // rustls parses an X.509 v1 certificate only as a trust anchor. So the certificate is put
-        // into a temporary store, just to get its public key.
+        // The signature is checked by hand, because rustls' own check refuses an X.509 v1
+        // certificate. rustls parses one only as a trust anchor, so the certificate is put into a
+        // temporary store just to get its public key.
         let mut store = RootCertStore::empty();
         store.add(certificate.clone())?;
         let public_key = store
@@ -179,6 +184,7 @@ impl ServerCertVerifier for AnyHostNameVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        // The verifier checks a signature in the same way for both versions of TLS.
         self.verify_tls12_signature(message, certificate, signed)
     }
 
@@ -197,7 +203,7 @@ struct PublicKeyInfo<'a> {
 fn parse_public_key(info: &[u8]) -> Option<PublicKeyInfo<'_>> {
     let (algorithm_id, rest) = split_der_element(info)?;
     let (bit_string, _) = split_der_element(rest)?;
-    // The first byte of a bit string is its number of unused bits.
+    // The first byte of a bit string is its number of unused bits, which is 0 for a key.
     let key = bit_string.strip_prefix(&[0])?;
     Some(PublicKeyInfo { algorithm_id, key })
 }

@@ -44,7 +44,8 @@ const BACKOFF: Duration = Duration::from_millis(5);
 /// attempts would then take time that the servers need to recover.
 const LONG_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The number of writes in one cycle on a stream. The first four steps add entries.
+/// The number of commands in the cycle that a writer repeats on a stream: `XADD` four times, then
+/// `XREADGROUP`, then `XACK`.
 const STEPS_PER_CYCLE: usize = 6;
 /// The step of a cycle that sends `XREADGROUP`. Steps count from 0.
 const DELIVER_STEP: usize = 4;
@@ -107,7 +108,7 @@ struct NumberedConnection {
     connection: RedisConnection,
 }
 
-/// A write that is about to be sent.
+/// A command that is about to be sent, with the description of it that goes into its record.
 struct PendingWrite {
     kind: WriteKind,
     args: Vec<Vec<u8>>,
@@ -153,7 +154,8 @@ impl WorkloadWriter {
         let place_count = u64::try_from(plan.places.len()).unwrap_or(u64::MAX).max(1);
 
         for own_write_index in 0.. {
-            // The writers interleave their numbers, so that each is unique in the workload.
+            // The number is unique in the workload. Of three writers, the first has the numbers
+            // 0, 3, 6 and so on, and the second 1, 4, 7.
             let write_number = own_write_index * self.writer_count + self.index;
             let has_reached_count = plan.count.is_some_and(|count| write_number >= count);
             if has_reached_count || *stopped.borrow() {
@@ -163,7 +165,7 @@ impl WorkloadWriter {
             if let Some(rate_limiter) = &mut self.rate_limiter {
                 tokio::select! {
                     _ = rate_limiter.tick() => {}
-                    // This also fires if the driver is gone, and then the whole agent exits.
+                    // This also fires when the agent exits, because the sender is dropped then.
                     _ = stopped.changed() => break,
                 }
             }
@@ -175,6 +177,7 @@ impl WorkloadWriter {
 
             let is_acknowledged = self.write(write_number, place, round).await?;
             if !is_acknowledged {
+                // After the reset, the next tick is one whole pause away.
                 self.backoff.reset();
                 self.backoff.tick().await;
             }
@@ -198,7 +201,7 @@ impl WorkloadWriter {
             self.plan.value_bytes,
         );
         let is_stream = self.is_stream_round(round);
-        let pending = if is_stream {
+        let prepared = if is_stream {
             self.stream_progress(db, &key).next_write(&key, value)
         } else {
             let kind = WriteKind::Set { content: Content::of(&value) };
@@ -206,10 +209,10 @@ impl WorkloadWriter {
         };
 
         let sent_ns = self.clock.now_ns();
-        let (answer, connection_id) = self.send(db, &pending.args).await?;
+        let (answer, connection_id) = self.send(db, &prepared.args).await?;
         let answered_ns = self.clock.now_ns();
 
-        let (kind, fate) = interpret_answer(pending.kind, answer);
+        let (kind, fate) = interpret_answer(prepared.kind, answer);
         if is_stream {
             self.stream_progress(db, &key).update(&kind, &fate);
         }
@@ -238,8 +241,11 @@ impl WorkloadWriter {
         self.plan.streams && (!self.plan.strings || round % 2 == 1)
     }
 
-    /// Returns the key to write in this round. If the number of keys is limited, the writer cycles
-    /// through its share of them. Otherwise each round has a new key.
+    /// Returns the key to write in this round.
+    ///
+    /// The writers share the key numbers among themselves. With 5 keys and 2 writers, the first
+    /// writer cycles through the keys 0, 2 and 4, and the second through 1 and 3. Without a limit
+    /// on the keys, each string goes to a new key.
     fn key_for_round(&self, place: &Place, round: u64) -> String {
         let is_stream = self.is_stream_round(round);
         let is_mixed = self.plan.strings && self.plan.streams;
@@ -260,12 +266,13 @@ impl WorkloadWriter {
             None => round,
         };
 
-        // Like the numbers of the writes, those of the keys are interleaved among the writers.
         let key_number = own_key_index * self.writer_count + self.index;
         let key = place.key.replace("{}", &key_number.to_string());
+        // A string and a stream cannot have the same key.
         if is_stream && is_mixed { key + ":stream" } else { key }
     }
 
+    /// Returns the writer's position on this stream, and creates it on the first use.
     fn stream_progress(&mut self, db: u32, key: &str) -> &mut StreamProgress {
         self.streams.entry((db, key.to_owned())).or_default()
     }
@@ -291,7 +298,8 @@ impl WorkloadWriter {
 
         let connection_id = numbered.id;
         let reply = numbered.connection.command(args).await;
-        // A connection that broke must not be used again, even if this write was never sent.
+        // The connection is kept only if a reply came. After a failure, unsent bytes of this write
+        // may still be in its buffer, and would go out with the next one.
         if reply.is_ok() {
             self.connections.insert(db, numbered);
         }
@@ -362,6 +370,7 @@ impl StreamProgress {
                     key,
                     ">",
                 ];
+                // `interpret_answer` fills in the delivered entries from the reply.
                 let kind = WriteKind::Deliver { group, entries: Vec::new() };
                 PendingWrite { kind, args: to_args(&command) }
             }
@@ -371,6 +380,7 @@ impl StreamProgress {
                 args.extend(entries.iter().map(|entry| entry.to_string().into_bytes()));
                 PendingWrite { kind: WriteKind::Acknowledge { group, entries }, args }
             }
+            // This also replaces the `XACK` if no entry was delivered.
             _ => {
                 let kind = WriteKind::Add { content: Content::of(&value), entry: None };
                 let mut args = to_args(&["XADD", key, "*", "value"]);
@@ -384,13 +394,14 @@ impl StreamProgress {
     fn update(&mut self, kind: &WriteKind, fate: &Fate) {
         match (kind, fate) {
             (WriteKind::Group { .. }, Fate::Acknowledged) => self.has_group = true,
-            // An earlier attempt with an unknown result did create the group.
+            // The group exists already: an earlier `XGROUP CREATE` ran, but its reply was lost.
             (WriteKind::Group { .. }, Fate::Refused { reason })
                 if reason.starts_with("BUSYGROUP") =>
             {
                 self.has_group = true;
             }
-            // The data is gone, so the group must be created again.
+            // The group is gone, for example because Redis restarted empty. The next write creates
+            // it again.
             (_, Fate::Refused { reason }) if reason.starts_with("NOGROUP") => {
                 *self = Self::default();
             }
@@ -413,7 +424,8 @@ fn to_args(words: &[&str]) -> Vec<Vec<u8>> {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
 }
 
-/// Whether the writer must look for the master again after this result.
+/// Whether the writer must drop its connection after this result. The next write then connects
+/// again, and so finds the current master.
 fn must_reconnect(fate: &Fate) -> bool {
     match fate {
         Fate::Acknowledged => false,

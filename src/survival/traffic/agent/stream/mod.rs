@@ -40,9 +40,9 @@ trait DuplexIo: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> DuplexIo for T {}
 
 impl Transport {
-    /// Wraps a connected socket. With `tls`, this does the handshake. The name that the certificate
-    /// is checked for is `host`, unless the settings have another one. After an error, nothing but
-    /// handshake messages has been sent.
+    /// Wraps a connected socket. With `tls`, this also does the handshake. The server's certificate
+    /// is checked against the name in the settings, or against `host` if they have none. After an
+    /// error, nothing but handshake messages has been sent.
     pub(super) async fn new(
         socket: TcpStream,
         tls: Option<&TlsSettings>,
@@ -95,11 +95,12 @@ impl Transport {
         self.received_tls_alert
     }
 
-    /// Whether there is nothing to read: no data, and no end of the stream. If there is data, this
-    /// consumes one byte of it.
+    /// Tries to read without waiting, and returns whether there was nothing: no data, and no end of
+    /// the stream. If there is data, one byte of it is lost, so the stream must not be used again.
     pub(super) fn is_quiet(&mut self) -> bool {
-        // Read through TLS, so that its own messages do not count as data. `unconstrained` keeps
-        // tokio from postponing the read in favour of other tasks.
+        // Reading the socket itself would take TLS messages, such as session tickets, for data.
+        // Without `unconstrained`, tokio may postpone the read in favour of other tasks, and
+        // waiting data would go unnoticed.
         unconstrained(self.io.read(&mut [0])).now_or_never().is_none()
     }
 }
@@ -138,7 +139,8 @@ fn describe_handshake_error(error: &io::Error, name: &str) -> String {
     };
 
     match tls_error {
-        // `BadSignature` occurs if the CA was recreated under the same name.
+        // If the CA was recreated under the same name, the issuer seems to be known but its key
+        // differs. rustls then reports `BadSignature` instead of `UnknownIssuer`.
         rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => {

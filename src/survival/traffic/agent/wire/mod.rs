@@ -37,7 +37,8 @@ pub(crate) struct AgentRequest {
 pub(crate) enum Op {
     /// Pipelines commands on a new connection. Answered by one `reply` per command, then `done`.
     Commands { address: RedisAddress, commands: Vec<Vec<Bytes>>, limits: Limits },
-    /// Sends a command from a feature file. Answered by one `outcome` per connection, then `done`.
+    /// Sends a command that a user wrote in a step of a Gherkin feature file, on one or more
+    /// connections. Answered by one `outcome` per connection, then `done`.
     Ask { address: RedisAddress, question: CommandRequest },
     /// Sends one command for each number in a range. Answered by `tally`, then `done`.
     Pipeline(Pipeline),
@@ -197,7 +198,7 @@ pub enum TlsVerification {
     Nothing,
 }
 
-/// The name under which [`TlsVerification`] was released.
+/// The former name of [`TlsVerification`], kept for code that uses an earlier release.
 pub use self::TlsVerification as Verify;
 
 /// The CA certificates and the server name that a TLS client trusts.
@@ -245,13 +246,14 @@ impl Limits {
 
 impl Default for Limits {
     /// One second each. That is longer than a healthy Redis needs on a loaded machine, and shorter
-    /// than the period of any probe.
+    /// than the period of any Kubernetes probe.
     fn default() -> Self {
         Self { connect_ms: 1000, answer_ms: 1000 }
     }
 }
 
-/// A command that is sent once for each number in a range, many at a time.
+/// A command that is sent once for each number in a range, many at a time. For example,
+/// `SET key:{} {value}` for the numbers 0 to 999 writes a thousand keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
     /// The command and its arguments. `{}` is replaced by the number. An argument `{value}` is
@@ -283,7 +285,8 @@ pub(crate) struct Pipeline {
     pub(crate) limits: Limits,
 }
 
-/// Batches of keys that fill Redis.
+/// A request to fill the memory of Redis with batches of keys, or to count how many of those keys
+/// still exist.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Fill {
     pub(crate) address: RedisAddress,
@@ -331,20 +334,21 @@ impl Tally {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WritePlan {
     pub(crate) address: RedisAddress,
-    /// The key patterns, which each writer uses in turn.
+    /// The databases and key patterns to write to. Each writer uses them in turn.
     pub(crate) places: Vec<Place>,
     /// Whether to write strings.
     pub(crate) strings: bool,
     /// Whether to write streams.
     pub(crate) streams: bool,
-    /// The template for values. `{}` is replaced by a token that is unique to the write.
+    /// The template for values. `{}` is replaced by a *token*: a text that identifies the write by
+    /// the workload's seed and the write's number.
     pub(crate) template: String,
     /// Values are padded to this many bytes.
     pub(crate) value_bytes: usize,
     /// The number of concurrent writers.
     pub(crate) writers: u32,
-    /// The number of keys per pattern, which are then overwritten repeatedly. `None` means a new
-    /// key for each write, and one stream per writer.
+    /// The number of keys per pattern, which are then overwritten repeatedly. With `None`, each
+    /// string is written to a new key, and each writer adds to a single stream per pattern.
     pub(crate) keys: Option<u64>,
     /// The total number of writes. `None` means until the workload is stopped.
     pub(crate) count: Option<u64>,
@@ -468,11 +472,12 @@ pub enum ServerState {
     Silent,
 }
 
-/// The name under which [`ServerState`] was released.
+/// The former name of [`ServerState`], kept for code that uses an earlier release.
 pub use self::ServerState as Standing;
 
-/// A period in which a server stayed in one state. It begins with the first reply that showed this
-/// state. It ends at the time when the last poll that showed it was sent.
+/// A period in which a server certainly stayed in one state. It begins when the first reply with
+/// this state arrived, and ends when the last poll with this state was sent. The times are on the
+/// agent's monotonic clock.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Observed {
     /// The server's index in the request.
