@@ -54,7 +54,8 @@ const TTL_NO_KEY: i64 = -2;
 const TTL_NO_EXPIRY: i64 = -1;
 
 /// The HTTP API that these steps need. The design document of `agentsmith` defines no API, so a
-/// dispatcher with another one violates no guarantee: `API.missing` skips the scenario.
+/// dispatcher with another one violates no guarantee: [`ExampleApi::missing_api_failure`] skips the
+/// scenario.
 const API: ExampleApi = ExampleApi {
     system: "agentsmith",
     guarantees: &["BUS-5", "BUS-12"],
@@ -114,6 +115,7 @@ impl Dispatcher {
                     Err(Failure::broken(format!("the dispatcher answers {body}: {error}")))
                 }
             },
+            // These statuses say that the dispatcher does not understand or allow such a request.
             status @ (400..=405 | 415 | 422) => {
                 Err(API.missing_api_failure(&format!("POST /jobs has status {status}")))
             }
@@ -226,6 +228,8 @@ async fn find_dispatcher(world: &mut World) -> StepResult<Dispatcher> {
         });
     };
 
+    // This skips the scenario if no program runs in the container, or if our example does not fit
+    // it.
     API.require(&mut world.stage, container)?;
     Ok(Dispatcher {
         workload: container.workload.clone(),
@@ -297,7 +301,7 @@ async fn the_dispatcher_is_ready(world: &mut World) -> StepResult {
     let workload = &dispatcher.workload;
 
     // If our example server ran in place of the image, it may be the reason why the pods are not
-    // ready. The assumption records that, and `held_against` then skips the check.
+    // ready. The assumption records that doubt, and turns such a failure into a skip.
     let is_example =
         world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == *workload);
     let assumption = if is_example {
@@ -306,7 +310,8 @@ async fn the_dispatcher_is_ready(world: &mut World) -> StepResult {
     } else {
         None
     };
-    let ready_pods = world.stage.ready_pods(workload, |_| Ok(true)).await;
+    // No pod has to meet a further condition.
+    let ready_pods = world.stage.ready_pods(workload, |_pod| Ok(true)).await;
     ready_pods.map_err(|failure| failure.skipped_if_explained_by(assumption))?;
 
     // A ready pod is not reachable at once: its Service learns of it a moment later.
@@ -453,8 +458,8 @@ async fn its_stream_has_a_time_to_live(world: &mut World, max_seconds: i64) -> S
     wait_for_three_entries(&client, &endpoint, &stream, length.as_i64().unwrap_or(0)).await?;
     let waited_ms = i64::try_from(wait_began.elapsed().as_millis()).unwrap_or(i64::MAX);
 
-    // A TTL that was renewed at the last entry has only dropped by the time since that entry, which
-    // is less than half of the wait.
+    // A TTL that is left alone drops by the whole wait. One that was renewed at the last entry has
+    // hardly dropped. Half of the wait tells the two apart.
     let later_ttl_ms = read_ttl_ms(world, &endpoint, &stream).await?;
     if later_ttl_ms < 0 || first_ttl_ms - later_ttl_ms < waited_ms / 2 {
         let message = format!(

@@ -1,8 +1,9 @@
-//! Finds the MCP servers in the manifests, and reads their Redis settings from their environment.
+//! Finds the MCP (Model Context Protocol) servers in the manifests, and reads their Redis settings
+//! from their environment.
 //!
-//! The servers share one Redis, in which each has its own database number. A server or value is
-//! "documented" if the design documents of this built-in system list it. `Roles` says which
-//! containers of the manifests run Redis.
+//! The servers share one Redis, in which each has its own database number and stores its tenants
+//! (customers). This tool has built-in scenarios for such a system, which follow that system's
+//! design documents. A server or value is "documented" if those list it.
 
 use crate::{
     manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
@@ -13,21 +14,33 @@ use crate::{
     survival::traffic::Endpoint,
 };
 
-/// The documented servers that have tenants, each as `(name, port, default database number)`.
-pub(super) const DOCUMENTED_SERVERS: [(&str, u64, u64); 3] =
-    [("postgres", 8001, 0), ("minio", 8002, 1), ("pdf-generator", 8003, 2)];
+/// An MCP server as the design documents list it.
+#[derive(Clone, Copy)]
+pub(super) struct DocumentedServer {
+    pub(super) name: &'static str,
+    pub(super) port: u64,
+    /// The number of the Redis database that the documents assign to it.
+    pub(super) database: u64,
+}
+
+/// The documented servers that have tenants.
+pub(super) const DOCUMENTED_SERVERS: [DocumentedServer; 3] = [
+    DocumentedServer { name: "postgres", port: 8001, database: 0 },
+    DocumentedServer { name: "minio", port: 8002, database: 1 },
+    DocumentedServer { name: "pdf-generator", port: 8003, database: 2 },
+];
 /// The ports of [`DOCUMENTED_SERVERS`].
 pub(super) const DOCUMENTED_PORTS: [u64; 3] = {
-    let [(_, postgres_port, _), (_, minio_port, _), (_, pdf_generator_port, _)] =
-        DOCUMENTED_SERVERS;
-    [postgres_port, minio_port, pdf_generator_port]
+    let [postgres, minio, pdf_generator] = DOCUMENTED_SERVERS;
+    [postgres.port, minio.port, pdf_generator.port]
 };
 /// The port of the calculator, the server that has no tenants.
 pub(super) const CALCULATOR_PORT: u64 = 8000;
 
 const DEFAULT_REDIS_PORT: u16 = 6379;
 
-/// A workload behind a Service, with the Redis settings that its manifests give it.
+/// A workload behind a Service, with the Redis settings that its manifests give it. It need not be
+/// an MCP server.
 #[derive(Clone, Debug)]
 pub(super) struct ConfiguredServer {
     pub(super) workload: Object,
@@ -82,6 +95,7 @@ impl ScenarioStage {
     /// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap
     /// that is missing from the manifests.
     pub(super) fn require_known_database_numbers(&self) -> StepResult {
+        // The run makes up missing Secrets and ConfigMaps. Look only at what the user wrote.
         let user_manifests = self.written_manifests()?;
         for server in self.configured_servers()? {
             if !server.has_tenant_server_port() || sets_database(&user_manifests, &server.workload)
@@ -90,6 +104,8 @@ impl ScenarioStage {
             }
 
             let key = server.workload.key();
+            // These are the objects that the workload refers to and no file defines. Any of them
+            // but a volume claim may hold `REDIS_DB`.
             let missing_objects = user_manifests.missing_for([key.clone()]);
             let possible_source =
                 missing_objects.iter().find(|object| object.kind != "PersistentVolumeClaim");
@@ -167,9 +183,9 @@ pub(super) fn database_number(set: &ManifestSet, workload: &Workload<'_>) -> Opt
 /// Returns the database number that the server uses if its environment sets none.
 fn default_database(workload: &Workload<'_>, ports: &[u64]) -> Option<u64> {
     // The documents give only the first two servers, `postgres` and `minio`, a default.
-    for (name, port, number) in &DOCUMENTED_SERVERS[..2] {
-        if ports.contains(port) && workload.object.name().contains(name) {
-            return Some(*number);
+    for documented in &DOCUMENTED_SERVERS[..2] {
+        if ports.contains(&documented.port) && workload.object.name().contains(documented.name) {
+            return Some(documented.database);
         }
     }
     None

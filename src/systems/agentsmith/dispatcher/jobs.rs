@@ -120,8 +120,9 @@ impl Jobs {
     async fn run(self: Arc<Self>, id: String, steps: u32, duration: Duration) {
         let step_duration = (duration / steps).max(Duration::from_millis(1));
         let mut tick = ticker(step_duration);
-        // The first tick comes at once.
+        // The first tick comes at once. Using it up here makes the first step take its full time.
         tick.tick().await;
+        // A job counts as running once the consumer group has read its stream.
         if !self.retry_until_answered(&id, || self.bus.read_new_entries(&id)).await {
             return;
         }
@@ -137,7 +138,7 @@ impl Jobs {
         // The state changes before the stream is deleted. Otherwise the periodic check of the
         // streams would report a finished job as lost.
         self.set_state(&id, JobState::Ending);
-        // `true` lets the job go on to its end, although the stream is gone now.
+        // The command must answer `true`, because `false` ("no stream") would mark the job as lost.
         let delete_stream = || async { self.bus.delete_stream(&id).await.map(|()| true) };
         if self.retry_until_answered(&id, delete_stream).await {
             self.set_state(&id, JobState::Done);

@@ -55,7 +55,8 @@ struct LiveConnection {
 pub(crate) struct ConnectionAttempts {
     /// The number of attempts since the client started.
     attempts: u32,
-    /// The number of attempts after which the client went on without Redis, or 0 if it never did.
+    /// The number of attempts after which the client began to serve requests without Redis, or 0 if
+    /// it never did. It still keeps trying to connect.
     gave_up_after: u32,
     /// The duration of the last failed attempt.
     last_failure_ms: Option<u128>,
@@ -113,7 +114,8 @@ impl MasterConnection {
 
     /// Connects, and connects again whenever the connection was dropped.
     ///
-    /// Returns only if all attempts at startup fail and `AbortOnConnectFail` is set.
+    /// Returns only if the first `ConnectRetry` attempts all fail and `AbortOnConnectFail` is set.
+    /// Both are settings of the client.
     pub(crate) async fn stay_connected(&self) -> anyhow::Error {
         let mut tick = ticker(RETRY_INTERVAL);
         let mut has_connected = false;
@@ -179,6 +181,7 @@ async fn try_server(
     port: u16,
 ) -> anyhow::Result<MultiplexedConnection> {
     let connect_timeout = Duration::from_millis(servers.connect_timeout);
+    // With the option `serviceName`, the servers are Sentinels that know the master by this name.
     let result = match &servers.service_name {
         Some(master_name) => {
             timeout(connect_timeout, connect_via_sentinel(servers, host, port, master_name)).await

@@ -1,9 +1,9 @@
 //! Measures how soon this client sees changes to cached items. A client is one pod of the example
 //! application of the built-in system `aikernel`, and the catalogue is its data source.
 //!
-//! A few items of the catalogue change all the time. Each of them is owned by one client, which
-//! invalidates it after every change. All clients keep reading all of them, and record when they
-//! see each new version.
+//! A few items of the catalogue change all the time: their version follows from the clock, so every
+//! client knows it. Each of them is owned by one client, which invalidates it after every change.
+//! All clients keep reading all of them, and record when they see each new version.
 
 use super::{
     cache::Cache,
@@ -43,8 +43,8 @@ struct ChangeObservations {
 struct VersionChange {
     item: CatalogueItem,
     version: u128,
-    /// The time from the change to the first up-to-date answer. An outdated answer after that
-    /// resets it to `None`, which is also its value before the first up-to-date answer.
+    /// The time from the change until the client's answers were up to date for good. It is `None`
+    /// until the first up-to-date answer, and goes back to `None` if an outdated answer follows.
     seen_after: Option<Duration>,
 }
 
@@ -67,7 +67,7 @@ impl ChangeObservations {
     fn record_read(
         &mut self,
         item: CatalogueItem,
-        version: u128,
+        version_read: u128,
         is_hit: bool,
         requested_at: Duration,
         answered_at: Duration,
@@ -77,7 +77,7 @@ impl ChangeObservations {
 
         for change in self.changes.iter_mut().filter(|change| change.item == item) {
             let changed_at = item.version_start(change.version);
-            let is_outdated = version < change.version;
+            let is_outdated = version_read < change.version;
             if is_outdated {
                 change.seen_after = None;
                 if is_hit {
@@ -163,7 +163,7 @@ pub(crate) async fn read_changing_items(cache: Arc<Cache>, watch: Arc<ChangeWatc
             }
             watched.known_version = current_version;
 
-            // A text without a version counts as outdated.
+            // A text without a version gets version 0, and so counts as outdated.
             let version = parse_version(&answer.text).unwrap_or_default();
             observations.record_read(item, version, answer.from_cache, requested_at, answered_at);
         }

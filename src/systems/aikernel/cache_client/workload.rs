@@ -2,7 +2,8 @@
 //!
 //! The clients are the pods of the example application of the built-in system `aikernel`. They
 //! first fill the cache, and then request resources, a kind of cached item, some far more often
-//! than others. The constants below were chosen before anything was measured.
+//! than others. The constants below were chosen before anything was measured, so they are not tuned
+//! to reach a hit rate.
 
 use super::{
     cache::Cache,
@@ -189,7 +190,8 @@ impl Popularity {
         let weight_before = if id == 0 { 0.0 } else { self.cumulative_weights[id - 1] };
         let weight = self.cumulative_weights[id] - weight_before;
         // For a uniform `random`, `-ln(random) / weight` is exponential with the rate `weight`.
-        let random = to_fraction(pseudo_random(SEED ^ !(id as u64)));
+        let seed_of_resource = SEED ^ !(id as u64);
+        let random = to_fraction(pseudo_random(seed_of_resource));
         -random.ln() / weight
     }
 }

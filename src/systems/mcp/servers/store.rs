@@ -114,7 +114,9 @@ impl TenantStore {
             .set_connection_timeout(Some(TIMEOUT))
             .set_response_timeout(Some(TIMEOUT));
         let result = self.client.get_multiplexed_async_connection_with_config(&config).await;
-        self.has_lost_connection.fetch_or(result.is_err(), Ordering::Relaxed);
+        if result.is_err() {
+            self.has_lost_connection.store(true, Ordering::Relaxed);
+        }
 
         let connection = result?;
         *cached = Some(connection.clone());
@@ -163,6 +165,7 @@ impl TenantStore {
                     self.query(redis::cmd("MGET").arg(&keys)).await?;
                 for (key, value) in keys.iter().zip(values) {
                     let key = String::from_utf8_lossy(key);
+                    // A key can lack the prefix only if an injected bug has widened the pattern.
                     let id = key.strip_prefix(&self.prefix).unwrap_or(&key);
                     let json = value.and_then(|bytes| String::from_utf8(bytes).ok());
                     tenants.insert(id.to_owned(), json.map(SecretString::from));

@@ -66,7 +66,7 @@ impl<B: Backend> Tenants<B> {
         if settings.injected_bug == Some(InjectedBug::IgnoresEnvironment) {
             tenants_in_variable.clear();
         }
-        let environment = tenants_in_variable
+        let from_environment = tenants_in_variable
             .into_iter()
             .map(|parameters| (B::tenant(&parameters).to_owned(), parameters))
             .collect();
@@ -74,7 +74,7 @@ impl<B: Backend> Tenants<B> {
         Ok(Self {
             store: TenantStore::new(settings)?,
             injected_bug: settings.injected_bug,
-            from_environment: environment,
+            from_environment,
             loaded: RwLock::default(),
             pending: Mutex::default(),
             registration_lock: tokio::sync::Mutex::default(),
@@ -143,9 +143,10 @@ impl<B: Backend> Tenants<B> {
                 .and_then(|json_text| self.parse_stored(&id, &json_text));
             match parsed {
                 Ok(parameters) => {
-                    let id = B::tenant(&parameters).to_owned();
-                    if !self.is_loaded(&id) {
-                        self.add_to_memory(&id, parameters);
+                    // This differs from the id in the key only with the bug `TakesAllKeys`.
+                    let stored_id = B::tenant(&parameters).to_owned();
+                    if !self.is_loaded(&stored_id) {
+                        self.add_to_memory(&stored_id, parameters);
                     }
                 }
                 Err(error) => {
@@ -244,6 +245,7 @@ impl<B: Backend> Tenants<B> {
                 };
                 bail!("the tenant {id:?} is not registered: {error}")
             }
+            // A refusal gets here only with the injected bug that ignores it.
             Ok(()) | Err(TenantStoreError::Refused(_)) => {
                 self.pending().unsaved.remove(&id);
                 Ok(None)
@@ -267,7 +269,7 @@ impl<B: Backend> Tenants<B> {
         }
 
         let mut from_redis = None;
-        let mut error_suffix = String::new();
+        let mut redis_error = String::new();
         let skips_redis =
             matches!(self.injected_bug, Some(InjectedBug::Forgets | InjectedBug::LooksNoFurther));
         if !skips_redis {
@@ -279,7 +281,8 @@ impl<B: Backend> Tenants<B> {
                     from_redis = Some(parameters);
                 }
                 Ok(None) => {}
-                Err(error) => error_suffix = format!("; {error}"),
+                // The environment may still have the tenant. If not, the message names this error.
+                Err(error) => redis_error = format!("; {error}"),
             }
         }
 
@@ -297,7 +300,7 @@ impl<B: Backend> Tenants<B> {
         {
             return Ok(other.pool.clone());
         }
-        self.pool_in_memory(id).with_context(|| format!("there is no tenant {id:?}{error_suffix}"))
+        self.pool_in_memory(id).with_context(|| format!("there is no tenant {id:?}{redis_error}"))
     }
 
     fn pool_in_memory(&self, id: &str) -> Option<B::Pool> {

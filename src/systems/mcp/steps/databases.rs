@@ -1,9 +1,14 @@
-//! Steps that check the databases and ports of the MCP servers. The servers share one Redis, so
-//! each needs a database number of its own.
+//! Steps that check the databases and ports of the MCP (Model Context Protocol) servers. The
+//! servers share one Redis, so each needs a database number of its own. In messages, "the document"
+//! is the system's design document, from which the scenarios take their expected values.
 //!
 //! `world.require_premise` states something without which a check proves nothing; the scenario
-//! cannot pass if it is not met. `Failure::absent` skips the check, because the manifests lack what
-//! the guarantee is about. A `Place` is a location in a file.
+//! cannot pass if it is not met. A `Place` is a location in a file. A step can fail in three ways:
+//!
+//! - `Failure::violated` reports a fault of the deployment. `standing_at` adds locations to it, and
+//!   `unsafely_fixed_by` adds a fix whose rollout can lose data.
+//! - `Failure::absent` skips the check, because the manifests lack what it is about.
+//! - `Failure::broken` means that the step could not decide, for example because of a bad table.
 
 use super::tenants::missing_server_failure;
 use crate::{
@@ -118,7 +123,8 @@ fn shared_ports(servers: &[ConfiguredServer], listed_ports: &[u64]) -> Vec<Failu
     let mut failures = Vec::new();
     let mut owners: BTreeMap<u64, String> = BTreeMap::new();
     for server in servers.iter().filter(|server| is_mcp_server(server)) {
-        // Other ports, such as one for metrics, may be the same for all servers.
+        // A port is a server's MCP port if the step's table lists it, or if the server has no
+        // other. Further ports, such as 9090 for metrics, may be the same for all servers.
         let mcp_ports: BTreeSet<u64> = server
             .ports
             .iter()
@@ -175,7 +181,7 @@ fn shared_database_failure(servers: &[ConfiguredServer]) -> Failure {
 async fn no_other_workload_shares_a_database(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
     let servers = world.stage.configured_servers()?;
-    let redis = world.stage.redis()?.workload;
+    let redis_workload = world.stage.redis()?.workload;
     world.require_premise(
         Premise::AtLeastOne("server with a database number"),
         servers.iter().any(|server| server.database.is_some()),
@@ -191,7 +197,7 @@ async fn no_other_workload_shares_a_database(world: &mut World) -> StepResult {
     // Only long-running workloads count, not Jobs or CronJobs.
     for workload in set.workloads().filter(Workload::lasts) {
         let key = workload.object.key();
-        if key == redis || mcp_servers.contains(&key) {
+        if key == redis_workload || mcp_servers.contains(&key) {
             continue;
         }
 
@@ -254,9 +260,12 @@ async fn each_server_s_tenants_are_written(world: &mut World) -> StepResult {
 /// its password as a secret, so that the evidence does not show it.
 fn redis_endpoint(world: &World, server: &ConfiguredServer, database: u64) -> StepResult<Endpoint> {
     let mut endpoint = server.redis.clone();
+    // A server without `REDIS_HOST` connects to `redis`.
     if endpoint.host.is_empty() {
         endpoint.host = "redis".into();
     }
+    // A short name such as `redis` is resolved in the server's own namespace. If that is not the
+    // namespace of Redis, spell it out, so that our client reaches what the server would.
     let namespace = server.workload.namespace();
     if !endpoint.host.contains('.') && namespace != world.stage.redis()?.workload.namespace {
         endpoint.host = format!("{}.{namespace}", endpoint.host);

@@ -1,9 +1,10 @@
 //! Steps that check the Markdown table in which a team lists the databases and ports of its MCP
-//! servers. The "page" is the team's Markdown file.
+//! (Model Context Protocol) servers. The "page" is the team's Markdown file. In messages, "the
+//! document" is the system's design document, from which the scenarios take their expected values.
 //!
-//! The table is compared with the table below a step of the scenario, or with the manifests. Teams
-//! choose their own headings and spelling, so columns and rows are matched loosely. `words` splits
-//! a text into lower-case words for that.
+//! The page's table is compared with the table below a step of the scenario, or with the manifests.
+//! Teams choose their own headings and spelling, so columns and rows are matched loosely. `words`
+//! splits a text into lower-case words for that.
 
 use crate::{
     manifest::{Place, words},
@@ -79,7 +80,7 @@ fn find_row<'a>(table: &'a Table, heading: &str, name: &str) -> Option<&'a Row> 
         return Some(row);
     }
 
-    // A name with a number in it must match exactly.
+    // A name with a number in it must match exactly. Otherwise `1` would be found in `8001`.
     let name = words(name).concat();
     if number_in(&name).is_some() {
         return None;
@@ -115,6 +116,7 @@ impl ExpectedTable<'_> {
     /// Returns the page's table that has the most expected columns, and then the most expected
     /// rows. The first wins a tie.
     fn best_match<'page>(&self, page: &'page Document) -> Option<&'page Table> {
+        // Fewer missing columns rank first. `Reverse` makes more rows rank first.
         page.tables.iter().filter(|table| self.resembles(table)).min_by_key(|table| {
             (self.missing_columns(table).len(), Reverse(self.count_rows(table)))
         })
@@ -190,6 +192,7 @@ impl ExpectedTable<'_> {
         let mut rows_by_cell: BTreeMap<&str, &Row> = BTreeMap::new();
         for row in &table.rows {
             let cell = row.cell(column);
+            // A cell without a number, such as `none`, may occur in several rows.
             let must_be_unique = is_name_column || number_in(cell).is_some();
             if must_be_unique && let Some(earlier) = rows_by_cell.insert(cell, row) {
                 let message =
@@ -255,7 +258,7 @@ fn next_database_in_line(line: &str) -> Option<u64> {
     let mut rest = following_words.iter().skip_while(|word| FILLERS.contains(&word.as_str()));
     let number: u64 = rest.next()?.trim_start_matches("db").parse().ok()?;
 
-    // Two numbers in a row, as in `(0-15)`, are a range.
+    // In "next free database (0-15)", the two numbers in a row are a range and name no database.
     let is_range = rest.next().is_some_and(|word| word.parse::<u64>().is_ok());
     if is_range { None } else { Some(number) }
 }
@@ -274,22 +277,23 @@ async fn next_database(world: &mut World, file_name: &str) -> StepResult<NextDat
     let (path, text) = world.stage.read_system_file(file_name).await?;
     let page = Document::parse(&text, &path);
     let table = page.tables.iter().find(|table| find_column(table, DATABASE_HEADING).is_some());
-    let assigned = table.map(assigned_databases).unwrap_or_default();
+    let assigned_numbers = table.map(assigned_databases).unwrap_or_default();
 
     let next = if let Some((number, line)) = stated_next_database(&text) {
         NextDatabase { number, place: Place { line, ..Place::of_file(&path) } }
     } else if let Some(table) = table {
-        let number = assigned.iter().max().map_or(0, |highest| highest + 1);
+        let number = assigned_numbers.iter().max().map_or(0, |highest| highest + 1);
         NextDatabase { number, place: table.place.clone() }
     } else {
         let reason = format!("{} has no table of database numbers", path.display());
         return Err(Failure::skipped(reason));
     };
 
+    // The number is only free if neither a server nor a row of the table has it.
     let servers = world.stage.configured_servers()?;
     let owner = match servers.iter().find(|server| server.database == Some(next.number)) {
         Some(server) => server.workload.key().to_string(),
-        None if assigned.contains(&next.number) => "a row of the table".to_owned(),
+        None if assigned_numbers.contains(&next.number) => "a row of the table".to_owned(),
         None => return Ok(next),
     };
     let message =

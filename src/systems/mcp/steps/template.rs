@@ -1,8 +1,9 @@
-//! The step that adds an MCP server from the project's manifest template, as the design document of
-//! this built-in system describes.
+//! The step that adds an MCP (Model Context Protocol) server from the project's manifest template,
+//! as the design document of this built-in system describes.
 //!
 //! It is for projects that have no runbook for this, that is, no shell commands in their README
-//! that add a server.
+//! that add a server. `world.stage` holds the scenario's manifests and the cluster that they run
+//! on. `declare!` records what a step does, such as adding pods.
 
 use super::tenants::TenantsState;
 use crate::{
@@ -121,6 +122,7 @@ async fn a_server_is_added_from_the_template(world: &mut World, name: String) ->
 
     let mut added = ManifestSet::parse(&fill(&template, &name, port, database), &path)
         .map_err(|error| cannot_fill(&error.to_string()))?;
+    // This must come first, because `prepare_object` overwrites the template's own database.
     warn_about_taken_databases(world, &added, &servers)?;
     for object in &mut added.objects {
         prepare_object(object, database, &namespace)?;
@@ -131,6 +133,7 @@ async fn a_server_is_added_from_the_template(world: &mut World, name: String) ->
     set.objects.extend(added.objects.iter().cloned());
     world.stage.adopt_set(Arc::new(set)).await?;
 
+    // The new objects are in the manifests now, so the server can be found like any other.
     let server = find_added_server(world, &added, &path)?;
     let key = server.workload.key();
     if !server.workload.name().contains(&name) {
@@ -178,7 +181,8 @@ fn warn_about_taken_databases(
 fn prepare_object(object: &mut Object, database: u64, namespace: &str) -> StepResult {
     set_database(object, database);
 
-    // A kustomization would add the namespace.
+    // An object without a namespace was parsed as being in `default`. In the project, a
+    // kustomization would give it one, so put it into the namespace of Redis.
     if object.namespace() == "default" {
         object.json["metadata"]["namespace"] = json!(namespace);
     }
@@ -207,7 +211,8 @@ fn find_added_server(
     ))
 }
 
-/// Applies the added objects, with the server's workload scaled to zero.
+/// Applies the added objects, with the server's workload scaled to zero. Like the other servers, it
+/// starts only when a step needs it.
 async fn apply_without_pods(
     world: &mut World,
     added: &ManifestSet,

@@ -29,8 +29,8 @@ struct WatchReport {
 }
 
 impl WatchReport {
-    /// Whether the report shows that the cache served no outdated value once `limit` had passed
-    /// since a change.
+    /// Whether every outdated answer from the cache came less than `limit` after its change. It is
+    /// false if the client does not report that.
     fn is_fresh_after(&self, limit: Duration) -> bool {
         self.stale_ms.is_some_and(|stale_ms| Duration::from_millis(stale_ms) < limit)
     }
@@ -47,6 +47,7 @@ async fn fetch_reports(clients: &[CacheClientPod]) -> StepResult<Vec<WatchReport
 async fn cached_items_keep_changing(world: &mut World) -> StepResult {
     let clients = cache_clients(world).await?;
     for (index, client) in clients.iter().enumerate() {
+        // The client's index and the number of clients decide which items it invalidates.
         let path = format!("/watch/{index}/{}", clients.len());
         client.request("POST", &path, Limits::PATIENT).await?.map_err(Failure::broken)?;
     }
@@ -68,6 +69,7 @@ async fn every_client_reads_again(world: &mut World) -> StepResult {
         })
         .await;
     if let Err(mut failure) = result {
+        // Find the client to blame. `standing_at` adds locations in the manifests to the failure.
         let reports_now = fetch_reports(&clients).await.unwrap_or_default();
         if let Some(client) = first_without_new_hit(&clients, &reports_before, &reports_now) {
             let title = format!("the client {client} no longer gets answers from the cache");

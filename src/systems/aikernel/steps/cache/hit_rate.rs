@@ -40,7 +40,8 @@ pub(super) struct HitRateMeasurement {
     evicted: u64,
 }
 
-/// Runs the workload at `path` on all clients at once, and adds up their reports.
+/// Runs the workload at `path` on all clients at once, and adds up their reports. Each client gets
+/// its index and the number of clients, from which it computes its share.
 async fn run_workload(clients: &[CacheClientPod], path: &str) -> StepResult<WorkloadReport> {
     let shares = clients
         .iter()
@@ -50,6 +51,7 @@ async fn run_workload(clients: &[CacheClientPod], path: &str) -> StepResult<Work
 
     let mut total = WorkloadReport::default();
     for report in reports {
+        // Every client reports the size of the whole workload, so this is not a sum.
         total.resources = report.resources;
         total.done += report.done;
         total.not += report.not;
@@ -78,6 +80,7 @@ async fn fill_cache(world: &mut World, clients: &[CacheClientPod]) -> StepResult
     }
 
     let problem = format!("Redis did not take {failed_writes} of {} writes", report.resources);
+    // Only `noeviction` is a reason in the manifests. After any other, the step cannot decide.
     if world.setting("maxmemory-policy").await? != "noeviction" {
         return Err(Failure::broken(problem));
     }
@@ -143,7 +146,8 @@ async fn the_hit_rate_is_at_least(world: &mut World, min_percent: u32) -> StepRe
             .titled(&title)
             .pointing_to(world.stage.place_of_cache_client_setting("ResourceCacheTtlSeconds"));
 
-        // Entries that were cached and never evicted can only have expired.
+        // The hits show that caching works. If Redis has evicted nothing although it may, the
+        // misses can only come from expired entries.
         let entries_have_expired = has_eviction_policy(world)? && evicted == 0 && hits > 0;
         if entries_have_expired {
             failure = failure.fixed_by("Raise `ResourceCacheTtlSeconds`.");

@@ -232,6 +232,7 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> StepResult {
         }
     }
 
+    // The check proves nothing unless there were both short and long texts.
     let item_count = items.len();
     if plain_count == 0 || long_text_bytes == 0 {
         return Err(Failure::broken(format!(
@@ -261,7 +262,7 @@ fn check_stored_form(
     let is_compressed = stored.starts_with(&GZIP_MAGIC) && stored.len() < length;
 
     let (problem, fix) = if is_short && !is_unchanged {
-        // A short text was compressed, so compression is on.
+        // Compression is evidently on, so only its threshold can be wrong.
         let fix = format!("Raise `CompressionThresholdBytes` to {threshold}.");
         ("cannot be read in Redis", fix)
     } else if !is_short && !is_compressed {

@@ -31,8 +31,8 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fmt, sync::Arc, time::Duration};
 
-/// The HTTP API that a client must have for these steps. `missing` returns the failure that skips
-/// the scenario if a client lacks the API.
+/// The HTTP API that a client must have for these steps. `missing_api_failure` returns the failure
+/// that skips the scenario if a client lacks the API.
 const CLIENT_API: ExampleApi = ExampleApi {
     system: "aikernel",
     guarantees: &["HA-23", "HA-24"],
@@ -185,6 +185,7 @@ impl CacheClientPod {
 /// takes its whole service down.
 fn check_never_exited(pod: &Value) -> StepResult {
     let status = ContainerStatus::first_main(pod);
+    // The container may be down now, or may have been restarted after an earlier exit.
     match status.exit().or(status.last_exit) {
         Some(exit) => Err(Failure::violated(format!(
             "{} has ended with exit code {}",
@@ -197,7 +198,8 @@ fn check_never_exited(pod: &Value) -> StepResult {
 
 impl ScenarioStage {
     /// Returns the long-running containers in the namespace of Redis that are configured to use it.
-    /// Fails if there are none.
+    /// Skips the scenario if there are none, or if no program with the [`CLIENT_API`] can run in
+    /// one of them.
     fn cache_client_containers(&mut self) -> StepResult<Vec<ContainerId>> {
         let namespace = self.redis()?.workload.namespace;
         let clients = self.roles()?.clients.clone();

@@ -25,9 +25,8 @@ const TOLERANCE: Duration = Duration::from_secs(1);
 struct MeasuredWaits {
     /// The wait for an answer on an open connection.
     answer_ms: u64,
-    /// The wait for a new connection. It is measured only if `answer_ms` is as expected, and is 0
-    /// otherwise.
-    connection_ms: u64,
+    /// The wait for a new connection. It is measured only if `answer_ms` is as expected.
+    connection_ms: Option<u64>,
 }
 
 declare!(clients_are_started_alone: MayAddPods, Names(1, "variant"));
@@ -128,8 +127,10 @@ async fn each_client_waits(world: &mut World, expected_ms: u64) -> StepResult {
     for (client, waits) in clients.iter().zip(&all_waits) {
         let (took_ms, awaited, setting) = if !is_within_tolerance(waits.answer_ms, expected_ms) {
             (waits.answer_ms, "an answer", "SyncTimeout")
-        } else if !is_within_tolerance(waits.connection_ms, expected_ms) {
-            (waits.connection_ms, "a connection", "ConnectTimeout")
+        } else if let Some(connection_ms) = waits.connection_ms
+            && !is_within_tolerance(connection_ms, expected_ms)
+        {
+            (connection_ms, "a connection", "ConnectTimeout")
         } else {
             continue;
         };
@@ -144,7 +145,7 @@ async fn each_client_waits(world: &mut World, expected_ms: u64) -> StepResult {
     Failure::all(failures)?;
 
     let answer_ms = all_waits.iter().map(|waits| waits.answer_ms).max().unwrap_or(0);
-    let connection_ms = all_waits.iter().map(|waits| waits.connection_ms).max().unwrap_or(0);
+    let connection_ms = all_waits.iter().filter_map(|waits| waits.connection_ms).max().unwrap_or(0);
     world.stage.note(format!(
         "clients wait {answer_ms} ms at most for an answer, and {connection_ms} ms for a connection"
     ));
@@ -170,13 +171,15 @@ async fn measure_waits(client: &CacheClientPod, expected_ms: u64) -> StepResult<
     }
     let answer_ms = response.took_ms;
     if !is_within_tolerance(answer_ms, expected_ms) {
-        return Ok(MeasuredWaits { answer_ms, connection_ms: 0 });
+        return Ok(MeasuredWaits { answer_ms, connection_ms: None });
     }
 
+    // After that timeout, the client drops its connection and tries to open a new one. The duration
+    // of that failed attempt is the wait for a connection.
     let timeout = Duration::from_millis(expected_ms) * 2 + TOLERANCE;
     let has_failed = |status: &ClientConnectionStatus| {
         status.last_failure_ms.is_some() && status.attempts > before.attempts
     };
     let status = client.wait_until(timeout, "give up an attempt to connect", has_failed).await?;
-    Ok(MeasuredWaits { answer_ms, connection_ms: status.last_failure_ms.unwrap_or_default() })
+    Ok(MeasuredWaits { answer_ms, connection_ms: status.last_failure_ms })
 }

@@ -1,8 +1,10 @@
-//! Interprets the answers of MCP tools, the logs of MCP servers, and the JSON that they store in
-//! Redis for a tenant.
+//! Interprets the answers of MCP (Model Context Protocol) tools, the logs of MCP servers, and the
+//! JSON that they store in Redis for a tenant.
 //!
-//! The design documents prescribe no format for any of these, so the functions here are heuristics.
-//! `words` splits a text into lower-case words.
+//! A tenant is a customer of such a server. A client registers one by calling a tool with the
+//! address of the tenant's database or object store. The servers' design documents prescribe no
+//! format for answers, logs or stored JSON, so the functions here are heuristics. `words` splits a
+//! text into lower-case words.
 
 use crate::{
     base::redact::names::{ALL_SECRET_KINDS, mentions},
@@ -14,7 +16,8 @@ use serde_json::Value;
 /// How to recognise a call that works for a tenant.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum ExpectedAnswer {
-    /// The answer contains the tenant's table, bucket or text.
+    /// The answer contains this text: the name of the tenant's table or bucket, or a text that the
+    /// tenant was registered with.
     Text(String),
     /// The answer is always this value.
     Answer(Value),
@@ -100,21 +103,26 @@ pub(super) fn as_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned)
 }
 
-/// Returns every scalar in the value, as pairs of the name of the field that holds it and the
-/// scalar. A scalar outside any object gets `name`, for which callers pass an empty text.
-pub(super) fn scalars<'a>(name: &'a str, value: &'a Value) -> Vec<(&'a str, &'a Value)> {
+/// Returns every scalar in the value, each with the name of the field that holds it. For example,
+/// `{"db": {"port": 5432}}` gives `("port", 5432)`. A scalar outside any object has an empty name.
+pub(super) fn scalars(value: &Value) -> Vec<(&str, &Value)> {
+    scalars_in_field("", value)
+}
+
+fn scalars_in_field<'a>(name: &'a str, value: &'a Value) -> Vec<(&'a str, &'a Value)> {
     match value {
         Value::Object(fields) => {
-            fields.iter().flat_map(|(name, value)| scalars(name, value)).collect()
+            fields.iter().flat_map(|(name, value)| scalars_in_field(name, value)).collect()
         }
-        Value::Array(items) => items.iter().flat_map(|item| scalars(name, item)).collect(),
+        Value::Array(items) => items.iter().flat_map(|item| scalars_in_field(name, item)).collect(),
         scalar => vec![(name, scalar)],
     }
 }
 
-/// Whether a scalar in the value contains the text, and not just as a part of a longer name.
+/// Whether a scalar in the value contains the text as a whole name: `ledgers` is found in
+/// `public.ledgers`, but not in `old_ledgers`.
 pub(super) fn contains(value: &Value, text: &str) -> bool {
-    scalars("", value).into_iter().any(|(_, scalar)| contains_whole_name(&as_text(scalar), text))
+    scalars(value).into_iter().any(|(_, scalar)| contains_whole_name(&as_text(scalar), text))
 }
 
 fn contains_whole_name(text: &str, name: &str) -> bool {
@@ -132,8 +140,9 @@ fn is_name_letter(letter: char) -> bool {
     letter.is_alphanumeric() || matches!(letter, '_' | '-')
 }
 
-/// Whether the answer to a registration has more warning words than `usual`, the server's usual
-/// answer.
+/// Whether the answer to a registration has more warning words than `usual`, the server's answer
+/// for another tenant. The words are compared by count, because a normal answer may have one too,
+/// as in `"secure": false`.
 pub(super) fn has_more_warnings(answer: &Value, usual: &Value) -> bool {
     count_warning_words(answer) > count_warning_words(usual)
 }
@@ -162,6 +171,7 @@ fn count_warning_words(answer: &Value) -> usize {
 
 /// Whether a log line reports a problem with Redis or with saving.
 pub(super) fn is_outage_warning(line: &str) -> bool {
+    // Some entries are stems: `sav` matches both `save` and `saving`.
     const STORAGE: &[&str] = &["redis", "6379", "connect", "persist", "sav", "stor", "memory"];
     const PROBLEM: &[&str] = &[
         "warn",
@@ -182,6 +192,7 @@ pub(super) fn is_outage_warning(line: &str) -> bool {
     ];
 
     let line = line.to_lowercase();
+    // A deprecation warning may mention Redis without being about an outage.
     if line.contains("deprecat") || is_about_backend(&line) {
         return false;
     }
@@ -204,7 +215,7 @@ fn is_about_backend(line: &str) -> bool {
 /// The server may rename or nest the fields, or join them to a URL. It need not store the tenant's
 /// id, because the Redis key holds that.
 pub(super) fn first_difference(tenant: &str, arguments: &Value, stored: &Value) -> Option<String> {
-    scalars("", arguments)
+    scalars(arguments)
         .into_iter()
         .filter(|(_, value)| **value != tenant)
         .find_map(|(name, value)| argument_difference(name, value, stored))
@@ -213,20 +224,22 @@ pub(super) fn first_difference(tenant: &str, arguments: &Value, stored: &Value) 
 /// Describes how the stored JSON differs from one argument. Returns `None` if it has the argument.
 fn argument_difference(name: &str, value: &Value, stored: &Value) -> Option<String> {
     let text = as_text(value);
+    // A server may store the address `http://minio:9000` as `minio:9000`.
     let text = text.trim_start_matches("http://");
     if is_encrypted_secret(name, text, stored) {
         return None;
     }
 
     // A field with the argument's name must have its value.
-    for (field, stored_value) in scalars("", stored) {
+    for (field, stored_value) in scalars(stored) {
         if words(field) == words(name) {
             let is_same = contains(stored_value, text);
             return if is_same { None } else { Some(format!("{name} has another value")) };
         }
     }
 
-    // Otherwise the value may be anywhere, and a URL may be stored in parts.
+    // Otherwise the value may be anywhere, and a URL may be stored as user, password, host and so
+    // on. A boolean cannot be recognised under another name, so it gets the benefit of the doubt.
     let mut parts = text.trim_start_matches("postgresql://").split([':', '@', '/']);
     if value.is_boolean() || parts.all(|part| contains_plain_or_escaped(stored, part)) {
         return None;
@@ -244,14 +257,15 @@ fn is_encrypted_secret(name: &str, plain_text: &str, stored: &Value) -> bool {
     }
 
     // A cipher text is longer than its secret, and a mask such as `***` is not.
-    scalars("", stored)
+    scalars(stored)
         .into_iter()
         .filter(|(field, _)| field.contains(name))
         .filter_map(|(_, value)| value.as_str())
         .any(|stored_text| stored_text.len() > plain_text.len())
 }
 
-/// Whether the text is in the value, either as it is or with `=` escaped for a URL.
+/// Whether the text is in the value, either as it is or with `=` escaped for a URL. The test
+/// password contains `=`.
 fn contains_plain_or_escaped(value: &Value, text: &str) -> bool {
     contains(value, text) || contains(value, &text.replace('=', "%3D"))
 }

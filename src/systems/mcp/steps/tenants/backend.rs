@@ -1,8 +1,8 @@
-//! Starts the backend of a tenant of an MCP server: a real PostgreSQL or an object store, in a pod
-//! of the scenario.
+//! Starts the backend of a tenant (a customer) of an MCP server: a real PostgreSQL or an object
+//! store, in a pod of the scenario.
 //!
 //! Each backend has a "marker": the name of its only table or bucket. The marker in a tool's answer
-//! shows which backend the server used.
+//! shows which backend the server used. It is derived from a text that a step gives.
 //!
 //! This file also fills in placeholders such as `{host}` and `{password}` in a tool's arguments, so
 //! that a server can reach the backend.
@@ -39,12 +39,12 @@ const USER: &str = "owner";
 /// The password of every backend. It needs no escaping in a connection string. It is marked as a
 /// secret before it is used, so that the evidence does not show it.
 pub(super) const PASSWORD: &str = "marked-s3cr3t=of=the=tenants";
-/// The table, bucket or text of a tenant for which no step chose one.
+/// The text from which a tenant's marker is derived if no step gives one.
 pub(super) const DEFAULT_TEXT: &str = "ledgers";
 /// How much of a text is used for the name of a table or bucket.
 const MAX_MARKER_LETTERS: usize = 32;
 
-/// Returns the port that the backend listens on.
+/// Returns the port that the backend listens on: that of MinIO, or else that of PostgreSQL.
 pub(super) fn port(kind: ServerKind) -> u16 {
     if kind == ServerKind::Minio { 9000 } else { 5432 }
 }
@@ -190,8 +190,9 @@ fn minio_container(bucket: &str) -> Value {
             { "name": "MINIO_ROOT_PASSWORD", "value": PASSWORD },
             { "name": "HOME", "value": "/tmp" },
         ],
-        // Each folder is a bucket. A mount creates the folder without a shell, which a program
-        // that runs in place of the image may lack.
+        // MinIO takes each folder in `/data` for a bucket. The second mount is only there because
+        // its `subPath` creates that folder. A `mkdir` would need a shell, and a program that runs
+        // in place of the image may have none.
         "volumeMounts": [
             { "name": "data", "mountPath": "/data" },
             { "name": "data", "mountPath": "/bucket", "subPath": bucket },
@@ -225,7 +226,8 @@ impl ScenarioStage {
         let applied = target.apply(&[pod]).await?;
         self.record_also_applied(&applied);
 
-        // Fail early if the target has no program to run for the backend's image.
+        // Fail early if the cluster has neither the backend's image nor a program to run in its
+        // place.
         self.require_program(&key, backend_name)?;
         self.address_of(&key).await
     }
@@ -233,8 +235,8 @@ impl ScenarioStage {
 
 /// Returns the placeholder values for a tenant, and starts its backend unless that already runs.
 ///
-/// A table or bucket that an earlier step chose for the tenant overrides `text`. Tenants with the
-/// same text share a backend.
+/// The marker is derived from the table or bucket that an earlier step chose for the tenant, or
+/// else from `text`, or else from [`DEFAULT_TEXT`]. Tenants with the same marker share a backend.
 pub(super) async fn tenant_values(
     world: &mut World,
     server: &TenantServer,
@@ -247,16 +249,21 @@ pub(super) async fn tenant_values(
         .chosen_markers
         .get(&server.tenant_key(tenant))
         .map(String::as_str);
-    let text = marker(server.kind, chosen_marker.or(text).unwrap_or(DEFAULT_TEXT));
+    let backend_marker = marker(server.kind, chosen_marker.or(text).unwrap_or(DEFAULT_TEXT));
 
-    let key = BackendKey { server: server.name.clone(), marker: text.clone() };
+    let key = BackendKey { server: server.name.clone(), marker: backend_marker.clone() };
     let host = match world.state.get::<TenantsState>().backends.get(&key) {
         Some(host) => host.clone(),
-        None => world.stage.start_backend(server.kind, &text).await?,
+        None => world.stage.start_backend(server.kind, &backend_marker).await?,
     };
     world.state.get_mut::<TenantsState>().backends.insert(key, host.clone());
 
-    Ok(PlaceholderValues { kind: server.kind, tenant: tenant.to_owned(), host, marker: text })
+    Ok(PlaceholderValues {
+        kind: server.kind,
+        tenant: tenant.to_owned(),
+        host,
+        marker: backend_marker,
+    })
 }
 
 /// Names the table in the real PostgreSQL that is started when this tenant is registered.

@@ -1,9 +1,13 @@
-//! Steps that call an MCP server's tools for a tenant and check the answers. Further steps check
-//! the server's log, and its answer to a plain HTTP request.
+//! Steps that call an MCP (Model Context Protocol) server's tools for a tenant and check the
+//! answers. Further steps check the server's log, and its answer to a plain HTTP request.
 //!
-//! A tenant's backend is its database or object store. Its marker is the table, bucket or text by
-//! which that backend is recognised in an answer. A call ends as `Done` with an answer, as
-//! `Refused` with an error, or as `Unreached` if no MCP session could be opened.
+//! A tenant is a customer of the server, and its backend is its database or object store. Its
+//! marker is the table, bucket or text by which that backend is recognised in an answer. A call
+//! ends as `Done` with an answer, as `Refused` with an error, or as `Unreached` if no MCP session
+//! could be opened.
+//!
+//! A step may name the server `MCP`, which stands for several. That is why the steps loop over
+//! servers.
 
 use super::{
     TenantServer, TenantsState,
@@ -113,11 +117,11 @@ fn record_tenant(world: &mut World, server: &TenantServer, tenant: &str, is_kept
 #[then(expr = "the {string} server works for the tenant {string} as before")]
 async fn the_server_works_as_before(
     world: &mut World,
-    server: String,
+    server_name: String,
     tenant: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         match works_as_before(world, &server, &tenant).await? {
             Ok(()) => {
                 let tool = server.invocation(ToolPurpose::Call)?.tool;
@@ -139,10 +143,12 @@ async fn lost_tenant_failure(
     tenant: &str,
     reason: &str,
 ) -> StepResult<Failure> {
-    // `titled` ignores an unsuitable title, so a short one is set first as the fallback.
+    // `titled` ignores a title that is not valid, such as one that is too long. So each failure
+    // gets the short title first, and then the detailed one, which replaces it if it can.
     let title = format!("{server} does not know {tenant:?} any more");
     let message = format!("{title}: {reason}");
 
+    // The lookup may fail too. It is then unknown whether Redis has the key.
     let stored = world.stored_tenant(server, tenant).await;
     let redis_lacks_key = matches!(stored, Ok(None));
     if redis_lacks_key {
@@ -152,7 +158,8 @@ async fn lost_tenant_failure(
         return world.stage.blame_persistence(failure);
     }
 
-    let detail = if stored.is_ok() { ", although Redis has its key" } else { "" };
+    let redis_has_key = matches!(stored, Ok(Some(_)));
+    let detail = if redis_has_key { ", although Redis has its key" } else { "" };
     let failure = server.violation(message).titled(&title).titled(&format!("{title}{detail}"));
     Ok(failure.fixed_by("In the server's code, load each tenant from Redis at the start."))
 }
@@ -163,11 +170,11 @@ async fn lost_tenant_failure(
 #[then(expr = "the {string} server answers for the tenant {string} with the text {string}")]
 async fn the_server_answers_with_the_text(
     world: &mut World,
-    server: String,
+    server_name: String,
     tenant: String,
     text: String,
 ) -> StepResult {
-    let servers = running_servers(world, &server).await?;
+    let servers = running_servers(world, &server_name).await?;
     let mut failures = Vec::new();
     for server in &servers {
         let result = call_for(world, server, &tenant).await?;
@@ -189,7 +196,9 @@ async fn the_server_answers_with_the_text(
             }
         }
 
-        // The server is not to blame if the tenant is in a variable whose name was only a guess.
+        // An earlier step may have passed the tenant in the variable `TENANTS`, without knowing
+        // that the server reads it. The server is then not to blame, so ask the user for the right
+        // one.
         let guessed_tenants = &world.state.get::<TenantsState>().in_guessed_variable;
         if guessed_tenants.contains(&server.tenant_key(&tenant)) {
             return Err(needs_tenant_variables_failure(&servers)?);
@@ -216,6 +225,7 @@ fn wrong_settings_failure(
         ToolCallResult::Done(_) => "uses other settings for",
         _ => "does not serve",
     };
+    // The first title is the fallback, in case the second is too long.
     server
         .violation(format!("{server} does not use the settings {text:?} for {tenant:?}: {result}"))
         .titled(&format!("{server} does not use the expected settings for {tenant:?}"))
@@ -228,11 +238,11 @@ fn wrong_settings_failure(
 #[then(expr = "the {string} server knows no tenant {string}")]
 pub(super) async fn the_server_knows_no_tenant(
     world: &mut World,
-    server: String,
+    server_name: String,
     tenant: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         let result = call_for(world, &server, &tenant).await?;
         let is_kept = matches!(result, ToolCallResult::Done(_));
         record_tenant(world, &server, &tenant, is_kept);
@@ -273,9 +283,10 @@ async fn still_works_failure(
             .titled(&format!("{title}, although Redis does not have that tenant"));
     }
 
+    let redis_has_key = matches!(stored, Ok(Some(_)));
     let mut failure = Failure::violated(message).titled(&title);
     if let Some(storage) = world.describe_persistent_storage()
-        && stored.is_ok()
+        && redis_has_key
     {
         failure = failure.titled(&format!("the tenant {tenant:?} is not lost: {storage}"));
     }
@@ -285,8 +296,8 @@ async fn still_works_failure(
 /// The server must have logged a problem with Redis or with saving since Redis was stopped.
 /// Fix: In the server's code, log a warning when Redis cannot be reached.
 #[then(expr = "the {string} server has logged a warning")]
-async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> StepResult {
-    for server in running_servers(world, &server).await? {
+async fn the_server_has_logged_a_warning(world: &mut World, server_name: String) -> StepResult {
+    for server in running_servers(world, &server_name).await? {
         let target = world.stage.target().await?;
         let container = world.stage.server_container(&server).await?;
         // Skip the part of the log from before Redis was stopped.
@@ -327,10 +338,10 @@ async fn poll_for_warning(
 async fn the_server_gets_this_request(
     world: &mut World,
     step: &gherkin::Step,
-    server: String,
+    server_name: String,
 ) -> StepResult {
     let body = step.docstring.clone().ok_or_else(|| Failure::broken("the step needs a request"))?;
-    let servers = running_servers(world, &server).await?;
+    let servers = running_servers(world, &server_name).await?;
     let [server] = servers.as_slice() else {
         return Err(Failure::broken("the step needs the name of one server"));
     };

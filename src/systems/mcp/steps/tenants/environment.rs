@@ -1,7 +1,10 @@
-//! Steps about the environment variables by which MCP servers find Redis.
+//! Steps about the environment variables by which MCP (Model Context Protocol) servers find Redis.
 //!
 //! For a Service named `redis`, Kubernetes sets `REDIS_PORT=tcp://…` in each pod of the namespace
 //! (a "service link"). A server that expects a number there may crash.
+//!
+//! `world.stage` holds the scenario's manifests (its "set") and the cluster that they run on.
+//! `declare!` records what a step does, such as starting Redis.
 
 use crate::{
     manifest::{Container, ManifestSet, ObjectKey, Place, Workload, json::list},
@@ -15,6 +18,9 @@ use crate::{
 use cucumber::{given, then};
 use serde_json::{Value, json};
 use std::sync::Arc;
+
+/// The name by which the system's own manifests are loaded, and not a variant such as an overlay.
+const OWN_MANIFESTS: &str = ".";
 
 /// Returns the containers of a pod spec, without its init containers.
 pub(super) fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
@@ -57,6 +63,7 @@ fn gets_redis_link(set: &ManifestSet, workload: &Workload<'_>, namespace: &str) 
         ObjectKey { kind: "Service".into(), namespace: namespace.to_owned(), name: "redis".into() };
     let Some(service) = set.get(&key) else { return false };
 
+    // A headless Service has no address, so Kubernetes sets no variables for it.
     let is_headless = service.str_at("/spec/clusterIP") == Some("None");
     let pointer = format!("{}/enableServiceLinks", workload.pod_spec());
     let links_are_off = workload.object.at(&pointer) == Some(&json!(false));
@@ -83,10 +90,11 @@ async fn no_server_gets_the_injected_port(world: &mut World) -> StepResult {
         let Some(InjectedPort { message, place }) = world.stage.injected_port(&key)? else {
             continue;
         };
+        // Prefer the name that the design documents give the server on this port, such as `minio`.
         let documented =
-            DOCUMENTED_SERVERS.iter().find(|(_name, port, _db)| server.ports.contains(port));
+            DOCUMENTED_SERVERS.iter().find(|documented| server.ports.contains(&documented.port));
         let name = match documented {
-            Some((documented_name, ..)) => *documented_name,
+            Some(documented) => documented.name,
             None => server.workload.name(),
         };
 
@@ -110,19 +118,20 @@ async fn apply_with_changes(
     removed_variables: &[&str],
     change_pod_spec: impl Fn(&mut Value),
 ) -> StepResult {
-    let original = world.stage.set()?;
-    let mut set = original.as_ref().clone();
+    let original_set = world.stage.set()?;
+    let mut changed_set = original_set.as_ref().clone();
     for server in world.stage.configured_servers()? {
         let Some(workload) = Workload::of(&server.workload) else { continue };
         let key = server.workload.key();
-        let Some(object) = set.objects.iter_mut().find(|object| object.key() == key) else {
+        let Some(object) = changed_set.objects.iter_mut().find(|object| object.key() == key) else {
             continue;
         };
 
         if !removed_variables.is_empty() {
             for container in workload.containers().filter(|container| !container.init) {
                 if let Some(container_json) = object.json.pointer_mut(&container.pointer) {
-                    container_json["env"] = env_without(&original, &container, removed_variables);
+                    container_json["env"] =
+                        env_without(&original_set, &container, removed_variables);
                     container_json["envFrom"] = json!([]);
                 }
             }
@@ -132,10 +141,10 @@ async fn apply_with_changes(
         }
     }
 
-    world.stage.replace_set(Arc::new(set.clone()));
-    world.stage.apply(&set.objects).await?;
-    // Without a limit, the wait lasts as long as the manifests allow.
-    world.await_redis_ready(None).await
+    world.stage.replace_set(Arc::new(changed_set.clone()));
+    world.stage.apply(&changed_set.objects).await?;
+    // Without a timeout, the wait lasts as long as the manifests allow.
+    world.await_redis_ready(/* timeout */ None).await
 }
 
 /// Returns an `env` list that replaces the container's `env` and `envFrom`, without the removed
@@ -174,10 +183,9 @@ enum ServiceLinkMode {
 }
 
 /// Applies the manifests, after removing from the servers each Redis variable whose default fits
-/// this Redis.
+/// this Redis. By default, a server connects to `redis:6379` without a password.
 async fn apply_with_defaults(world: &mut World, service_links: ServiceLinkMode) -> StepResult {
-    // Load the manifests themselves (`.`), and not a variant of them.
-    world.stage.load_set(".").await?;
+    world.stage.load_set(OWN_MANIFESTS).await?;
     let redis = world.stage.redis()?.role;
     let service = redis.server.services.iter().find(|service| service.key.name == "redis");
 
@@ -218,7 +226,7 @@ declare!(servers_use_the_database: StartsRedis);
 /// Sets `REDIS_DB` to this number in the manifests before it applies them.
 #[given(expr = "Redis runs and the servers are set to use database {int}")]
 async fn servers_use_the_database(world: &mut World, number: u64) -> StepResult {
-    world.stage.load_set(".").await?;
+    world.stage.load_set(OWN_MANIFESTS).await?;
     let variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
     apply_with_changes(world, &[], |spec| set_in_all_containers(spec, &variable)).await
 }

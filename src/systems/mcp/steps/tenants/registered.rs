@@ -3,8 +3,8 @@
 //!
 //! A *tenant* is a customer of such a server. To register one, a client calls a tool of the server
 //! with the address of the tenant's *backend*: its database or object store. The server must store
-//! the tenant in Redis. Each backend is marked with a *text*, such as a table name, which shows in
-//! the answer to a working call.
+//! the tenant in Redis. Each backend has a *marker*, such as a table name, which shows in the
+//! answer to a working call. It is derived from the `text` that a step gives.
 //!
 //! A *violation* is a failure that counts against the server. `Failure::broken` only means that the
 //! step could not decide. `declare!` records what a step does, such as starting a backend.
@@ -59,7 +59,7 @@ fn last_attempts(world: &World) -> StepResult<Vec<RegistrationAttempt>> {
     Ok(attempts.clone())
 }
 
-/// Registers a tenant whose backend is marked with `text`, or with a default text. The server must
+/// Registers a tenant whose marker is derived from `text`, or from a default text. The server must
 /// accept the tenant, and a call for it must then work.
 pub(super) async fn register_tenant(
     world: &mut World,
@@ -72,8 +72,9 @@ pub(super) async fn register_tenant(
     let values = tenant_values(world, server, tenant, text).await?;
 
     let answer = invoke(world, server, &registration, &values).await?;
-    let Err(problem) = confirm_registration(world, server, &registration, &values, answer).await?
-    else {
+    let outcome = confirm_registration(world, server, &registration, &values, answer).await?;
+    let Err(problem) = outcome else {
+        // The tenant works. The rest of this function decides whose fault it is if it does not.
         return Ok(());
     };
 
@@ -94,7 +95,8 @@ pub(super) async fn register_tenant(
         }
     }
 
-    // A problem with Redis is not caused by the arguments.
+    // The problem quotes the server's answer. One such as "cannot connect to Redis" is not caused
+    // by our arguments, so it counts against the server.
     if problem.contains("Redis") {
         return Err(registration_failure(server, &problem));
     }
@@ -111,7 +113,8 @@ pub(super) async fn register_tenant(
 /// Returns the violation for a registration that went wrong. `problem` is a sentence without its
 /// subject, the server: `does not register "acme"`.
 fn registration_failure(server: &TenantServer, problem: &str) -> Failure {
-    // `titled` ignores a text that is unsuitable as a title, so the first call sets the fallback.
+    // `titled` ignores a text that is not valid as a title, such as a long answer of the server. So
+    // the first call sets a short fallback.
     let message = format!("{server} {problem}");
     server
         .violation(message.clone())
@@ -162,7 +165,7 @@ async fn confirm_registration(
 }
 
 /// Decides how later steps recognise a working call for the tenant, if the answer to such a call
-/// does not contain the text of the tenant's backend.
+/// does not contain the tenant's marker.
 async fn expected_without_text(
     world: &mut World,
     server: &TenantServer,
@@ -186,6 +189,7 @@ async fn expected_without_text(
         return Ok(ExpectedAnswer::Success);
     }
 
+    // If a second call gets the same answer, later calls must get it too.
     match call_for(world, server, tenant).await? {
         ToolCallResult::Done(second_answer) if second_answer == first_answer => {
             Ok(ExpectedAnswer::Answer(first_answer))
@@ -251,8 +255,12 @@ declare!(the_tenant_is_registered: StartsBackend);
 /// for each server that can run.
 #[given(expr = "the tenant {string} is registered at the {string} server")]
 #[when(expr = "the tenant {string} is registered at the {string} server")]
-async fn the_tenant_is_registered(world: &mut World, tenant: String, server: String) -> StepResult {
-    register_at_each_server(world, &server, &tenant, None).await
+async fn the_tenant_is_registered(
+    world: &mut World,
+    tenant: String,
+    server_name: String,
+) -> StepResult {
+    register_at_each_server(world, &server_name, &tenant, /* text */ None).await
 }
 
 declare!(the_tenant_is_registered_with_the_text: StartsBackend);
@@ -262,10 +270,10 @@ declare!(the_tenant_is_registered_with_the_text: StartsBackend);
 async fn the_tenant_is_registered_with_the_text(
     world: &mut World,
     tenant: String,
-    server: String,
+    server_name: String,
     text: String,
 ) -> StepResult {
-    register_at_each_server(world, &server, &tenant, Some(&text)).await
+    register_at_each_server(world, &server_name, &tenant, Some(&text)).await
 }
 
 declare!(the_tenant_is_registered_with_much: StartsBackend);
@@ -275,11 +283,11 @@ declare!(the_tenant_is_registered_with_much: StartsBackend);
 async fn the_tenant_is_registered_with_much(
     world: &mut World,
     tenant: String,
-    server: String,
+    server_name: String,
 ) -> StepResult {
     let text = SPECIAL_CHARACTERS.repeat(LARGE_TEXT_BYTES.div_ceil(SPECIAL_CHARACTERS.len()));
     let end = text.floor_char_boundary(LARGE_TEXT_BYTES);
-    register_at_each_server(world, &server, &tenant, Some(&text[..end])).await
+    register_at_each_server(world, &server_name, &tenant, Some(&text[..end])).await
 }
 
 declare!(the_tenant_is_registered_at_once: StartsBackend);
@@ -299,7 +307,7 @@ async fn the_tenant_is_registered_at_once(
     for name in [&first, &second, &third] {
         for server in running_servers(world, name).await? {
             let invocation = server.invocation(ToolPurpose::Register)?;
-            let values = tenant_values(world, &server, &tenant, None).await?;
+            let values = tenant_values(world, &server, &tenant, /* text */ None).await?;
             registrations.push(PreparedRegistration { server, invocation, values });
         }
     }
@@ -336,12 +344,12 @@ declare!(a_client_tries_to_register_these: StartsBackend);
 async fn a_client_tries_to_register_these(
     world: &mut World,
     step: &gherkin::Step,
-    server: String,
+    server_name: String,
 ) -> StepResult {
     world.state.get_mut::<TenantsState>().last_attempts.clear();
 
     let mut failures = Vec::new();
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         // The first row is the header.
         for row in &table_rows(step)?[1..] {
             let [name, times] = &row[..] else {
@@ -366,7 +374,7 @@ async fn try_unusual_name(
     name: &str,
     times: usize,
 ) -> StepResult<Option<String>> {
-    let values = tenant_values(world, server, &name.repeat(times), None).await?;
+    let values = tenant_values(world, server, &name.repeat(times), /* text */ None).await?;
     let pattern = server.redis_key("*");
     let keys_before = world.keys(server.database, &pattern).await?.len();
 
@@ -424,17 +432,17 @@ declare!(a_client_tries_to_register: StartsBackend);
 async fn a_client_tries_to_register(
     world: &mut World,
     tenant: String,
-    server: String,
+    server_name: String,
 ) -> StepResult {
     world.state.get_mut::<TenantsState>().last_attempts.clear();
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         let has_backend = world
             .state
             .get::<TenantsState>()
             .chosen_markers
             .contains_key(&server.tenant_key(&tenant));
         let values = if has_backend {
-            tenant_values(world, &server, &tenant, None).await?
+            tenant_values(world, &server, &tenant, /* text */ None).await?
         } else {
             PlaceholderValues::unreachable(server.kind, &tenant)
         };
@@ -445,7 +453,7 @@ async fn a_client_tries_to_register(
 
 /// The server must have refused the last registration and must not work for this tenant.
 #[then(expr = "it is refused, and the {string} server knows no tenant {string}")]
-async fn it_is_refused(world: &mut World, server: String, tenant: String) -> StepResult {
+async fn it_is_refused(world: &mut World, server_name: String, tenant: String) -> StepResult {
     let mut failures = Vec::new();
     for RegistrationAttempt { server, answer, .. } in last_attempts(world)? {
         match answer {
@@ -460,7 +468,7 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
     }
     Failure::all(failures)?;
 
-    the_server_knows_no_tenant(world, server, tenant).await
+    the_server_knows_no_tenant(world, server_name, tenant).await
 }
 
 /// The server must have accepted the last registration with a warning that it is not saved, as

@@ -40,18 +40,20 @@ async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step
 
     let mut replaced_pods = Vec::new();
     for ServerRollout { server, variables } in rollouts {
-        let pod = world.stage.await_ready_pod(server, None).await?;
+        let pod = world.stage.await_ready_pod(server, /* replaced_uid */ None).await?;
         let old_uid = pod["metadata"]["uid"].clone();
         faults::record_fault_start(world, &format!("{} is rolled out", server.workload.name));
 
-        // An annotation with the old pod's uid changes the pod template, which starts a rollout.
+        // Both branches write the old pod's uid into an annotation. That changes the pod template
+        // each time, which starts a rollout.
         if variables.is_empty() {
             let annotations = json!({ "redis-conformance/restarted": old_uid });
             let template = json!({ "metadata": { "annotations": annotations } });
             target.patch(&server.workload, &json!({ "spec": { "template": template } })).await?;
         } else {
-            // A patch would not do. The variables may hold host names, and only `apply` translates
-            // the namespaces in them to those that the run uses on a cluster.
+            // A patch would not do here. A variable may hold a host name such as `database.mcp`. On
+            // a real cluster the run uses a namespace of its own in place of `mcp`, and only
+            // `apply` translates such names.
             let mut workload = world.stage.with_one_replica(server)?;
             let template = &mut workload.json["spec"]["template"];
             template["metadata"]["annotations"]["redis-conformance/reconfigured"] = old_uid.clone();
@@ -79,8 +81,8 @@ fn set_variables(pod_spec: &mut Value, container_name: &str, variables: &Map<Str
 declare!(the_server_is_rolled_out: InjectsFault);
 /// Restarts an MCP server as `kubectl rollout restart` does and waits until only new pods run.
 #[when(expr = "the {string} server is rolled out")]
-async fn the_server_is_rolled_out(world: &mut World, server: String) -> StepResult {
-    let servers = running_servers(world, &server).await?;
+async fn the_server_is_rolled_out(world: &mut World, server_name: String) -> StepResult {
+    let servers = running_servers(world, &server_name).await?;
     let rollouts: Vec<ServerRollout> =
         servers.into_iter().map(|server| ServerRollout { server, variables: Map::new() }).collect();
     roll_out_servers(world, &rollouts).await
@@ -89,9 +91,9 @@ async fn the_server_is_rolled_out(world: &mut World, server: String) -> StepResu
 declare!(the_server_is_deleted: InjectsFault);
 /// Deletes the pod of an MCP server as `kubectl delete pod` does. A new pod replaces it.
 #[when(expr = "the {string} server is deleted")]
-async fn the_server_is_deleted(world: &mut World, server: String) -> StepResult {
-    for server in running_servers(world, &server).await? {
-        let pod = world.stage.await_ready_pod(&server, None).await?;
+async fn the_server_is_deleted(world: &mut World, server_name: String) -> StepResult {
+    for server in running_servers(world, &server_name).await? {
+        let pod = world.stage.await_ready_pod(&server, /* replaced_uid */ None).await?;
         faults::record_fault_start(world, &format!("the {} MCP server is deleted", server.name));
         let target = world.stage.target().await?;
         fault::delete_pod(target.as_ref(), &pod, Deletion::InOrder).await?;
@@ -102,8 +104,8 @@ async fn the_server_is_deleted(world: &mut World, server: String) -> StepResult 
 declare!(the_server_is_killed: InjectsFault);
 /// Sends SIGKILL to an MCP server. The container restarts in the same pod.
 #[when(expr = "the {string} server is killed")]
-async fn the_server_is_killed(world: &mut World, server: String) -> StepResult {
-    for server in running_servers(world, &server).await? {
+async fn the_server_is_killed(world: &mut World, server_name: String) -> StepResult {
+    for server in running_servers(world, &server_name).await? {
         let container = world.stage.server_container(&server).await?;
         faults::record_fault_start(world, &format!("{container} is killed"));
         let target = world.stage.target().await?;
@@ -116,8 +118,8 @@ declare!(the_server_is_restarted: InjectsFault);
 /// Ends an MCP server by SIGTERM, as `docker compose restart` does. The container restarts in the
 /// same pod.
 #[when(expr = "the {string} server is restarted")]
-async fn the_server_is_restarted(world: &mut World, server: String) -> StepResult {
-    for server in running_servers(world, &server).await? {
+async fn the_server_is_restarted(world: &mut World, server_name: String) -> StepResult {
+    for server in running_servers(world, &server_name).await? {
         let container = world.stage.server_container(&server).await?;
         faults::record_fault_start(world, &format!("{container} is restarted"));
 
@@ -125,7 +127,8 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> StepResul
         let is_compose =
             world.stage.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
         if is_compose {
-            // The restart policy of a Compose service might leave the container stopped.
+            // With `restart: no`, the container would stay stopped after SIGTERM, while
+            // `docker compose restart` always starts it again.
             fault::restart_after_next_exit(target.as_ref(), &container).await?;
         }
         fault::terminate_container(target.as_ref(), &container, world.stage.redis_grace_period()?)
@@ -154,7 +157,7 @@ fn suggested_environment(server: &TenantServer) -> StepResult<Vec<String>> {
     let prefix = upper_snake_case(&server.name);
 
     let mut lines = vec!["environment:".to_owned()];
-    for (name, value) in scalars("", &arguments) {
+    for (name, value) in scalars(&arguments) {
         // The tenant's id needs no variable of its own, because it is part of each variable's name.
         if *value != "{tenant}" {
             lines.push(format!("  {prefix}_TENANT_{{TENANT}}_{}: {value}", upper_snake_case(name)));
@@ -174,11 +177,11 @@ declare!(the_server_has_a_tenant_in_its_environment: InjectsFault, StartsBackend
                with the text {string}")]
 async fn the_server_has_a_tenant_in_its_environment(
     world: &mut World,
-    server: String,
+    server_name: String,
     tenant: String,
     text: String,
 ) -> StepResult {
-    let servers = running_servers(world, &server).await?;
+    let servers = running_servers(world, &server_name).await?;
 
     let mut rollouts = Vec::new();
     for server in &servers {
@@ -191,6 +194,7 @@ async fn the_server_has_a_tenant_in_its_environment(
             }
             let arguments = server.invocation(ToolPurpose::Register)?.arguments;
             templates.insert("TENANTS".to_owned(), json!([arguments]));
+            // Only for the example server itself is that variable certain.
             if !server.is_example {
                 let key = server.tenant_key(&tenant);
                 world.state.get_mut::<TenantsState>().in_guessed_variable.push(key);
@@ -215,7 +219,8 @@ declare!(redis_is_scaled_to_zero: InjectsFault);
 /// Scales Redis to zero replicas and waits until its pod is gone.
 #[when("Redis is scaled to zero")]
 async fn redis_is_scaled_to_zero(world: &mut World) -> StepResult {
-    // Later steps may compare the workers' connections with those before the fault.
+    // A later step may check that an application still listens to Redis as it did before the fault,
+    // so record that state now.
     Box::pin(workers::watch_listeners(world)).await?;
     let target = world.stage.target().await?;
     let redis = world.stage.redis()?;
@@ -258,8 +263,9 @@ async fn redis_is_scaled_up_again(world: &mut World) -> StepResult {
     let redis = world.stage.redis()?;
     target.patch(&redis.workload, &json!({ "spec": { "replicas": 1 } })).await?;
 
+    // The recovery of Redis is timed from now. The event for the report follows once it is ready.
     faults::record_healing_of_redis(world, std::time::Instant::now());
-    world.await_redis_ready(None).await?;
+    world.await_redis_ready(/* timeout */ None).await?;
     faults::record_fault_healing(world, "Redis is scaled up again");
     Ok(())
 }

@@ -30,7 +30,7 @@ use crate::{
         },
     },
     survival::traffic::{Client, McpEndpoint, Tool, ToolListResult},
-    systems::mcp::workloads::{ConfiguredServer, DOCUMENTED_SERVERS},
+    systems::mcp::workloads::{ConfiguredServer, DOCUMENTED_SERVERS, DocumentedServer},
     targets::{Applied, Capability, ContainerRef},
 };
 use serde_json::{Value, json};
@@ -121,6 +121,7 @@ pub(super) fn skip_until_configured(
 
 /// Indents the lines below the server's key in the `mcp` section of the config file.
 fn config_section(server: &TenantServer, lines: &[String]) -> String {
+    // The config file has one key for each kind, so an added server uses that of the PDF generator.
     let name = if server.kind == ServerKind::PdfGenerator { "pdf-generator" } else { &server.name };
     format!("\n  {name}:\n    {}", lines.join("\n    "))
 }
@@ -128,11 +129,11 @@ fn config_section(server: &TenantServer, lines: &[String]) -> String {
 /// Returns the failure for a documented port that no Service has. It is a violation only if the
 /// server's workload is in the manifests.
 pub(in crate::systems::mcp) fn missing_server_failure(set: &ManifestSet, port: u64) -> Failure {
-    // `SERVERS` does not list the calculator, because that server has no tenants.
+    // The documents have a fourth server, the calculator. It has no tenants, so it is not listed.
     let name = DOCUMENTED_SERVERS
         .iter()
-        .find(|(_name, documented_port, _database)| *documented_port == port)
-        .map_or("calculator", |(name, ..)| *name);
+        .find(|documented| documented.port == port)
+        .map_or("calculator", |documented| documented.name);
 
     let workload_name = format!("mcp-{name}-server");
     match set.workloads().find(|workload| workload.object.name() == workload_name) {
@@ -156,10 +157,9 @@ impl ScenarioStage {
     fn find_server(&self, name: &str) -> StepResult<TenantServer> {
         let set = self.set()?;
         let candidates = self.configured_servers()?;
-        let documented =
-            DOCUMENTED_SERVERS.iter().find(|(documented_name, ..)| *documented_name == name);
-        let documented_port = documented.map(|(_, port, _)| *port);
-        let documented_database = documented.map(|(_, _, database)| *database);
+        let documented = DOCUMENTED_SERVERS.iter().find(|documented| documented.name == name);
+        let documented_port = documented.map(|documented| documented.port);
+        let documented_database = documented.map(|documented| documented.database);
         let not_found_failure = || not_found(&set, name, documented_port);
 
         let configured =
@@ -182,6 +182,8 @@ impl ScenarioStage {
         let kind = match name {
             "postgres" => ServerKind::Postgres,
             "minio" => ServerKind::Minio,
+            // Any other server, such as one that a step has added, is treated like the PDF
+            // generator: its tenants need no database or object store.
             _ => ServerKind::PdfGenerator,
         };
         let config = self.case.subject.config.mcp.get(&kind).cloned().unwrap_or_default();
@@ -211,13 +213,16 @@ impl ScenarioStage {
     /// why.
     fn testable_servers(&self) -> StepResult<ServerSelection> {
         let mut servers = Vec::new();
-        for (name, ..) in DOCUMENTED_SERVERS {
+        for DocumentedServer { name, .. } in DOCUMENTED_SERVERS {
             match self.find_server(name) {
                 Ok(server) => servers.push(server),
-                // A server that exists but cannot be reached must not be skipped silently.
+                // A violation means that the server exists but cannot be reached, as when its
+                // Service has the wrong port. That must be reported, except for `pdf-generator`,
+                // which the documents do not describe in detail.
                 Err(failure) if failure.is_violation() && name != "pdf-generator" => {
                     return Err(failure);
                 }
+                // Usually the manifests do not have this server.
                 Err(_) => {}
             }
         }
@@ -225,8 +230,7 @@ impl ScenarioStage {
         let applied = self.applied()?;
         let Some(best_rank) = servers.iter().map(|server| test_rank(applied, server)).min() else {
             // No server was found. Looking for the first one again reports why.
-            let (first_name, ..) = DOCUMENTED_SERVERS[0];
-            let server = self.find_server(first_name)?;
+            let server = self.find_server(DOCUMENTED_SERVERS[0].name)?;
             return Ok(ServerSelection { tested: vec![server], untested: Vec::new() });
         };
         let (tested, untested) =
@@ -285,7 +289,7 @@ impl ScenarioStage {
         }
 
         self.start_server(&server).await?;
-        match self.await_ready_pod(&server, None).await {
+        match self.await_ready_pod(&server, /* replaced_uid */ None).await {
             Ok(_) => Ok(false),
             Err(failure) if failure.is_violation() => Ok(true),
             Err(failure) => Err(failure),
@@ -311,7 +315,7 @@ impl ScenarioStage {
         &mut self,
         server: &TenantServer,
     ) -> StepResult<ContainerRef> {
-        let pod = self.await_ready_pod(server, None).await?;
+        let pod = self.await_ready_pod(server, /* replaced_uid */ None).await?;
         Ok(container_in(&pod, &server.container))
     }
 }
@@ -359,15 +363,28 @@ fn has_redis_variable(set: &ManifestSet, container: &Container<'_>) -> bool {
     set.environment(container).iter().any(|variable| variable.name.starts_with("REDIS_"))
 }
 
-/// Orders servers by how much they are worth testing. The lowest rank is the best, and `false` is
-/// lower than `true`.
-///
-/// Servers that can run come first. Among them, the user's own come before example servers, and the
-/// two that the documents describe in detail come before `pdf-generator`.
-fn test_rank(applied: &Applied, server: &TenantServer) -> (bool, bool, bool) {
-    (lacks_image(applied, server), server.is_example, server.kind == ServerKind::PdfGenerator)
+/// Orders servers by how much they are worth testing. The lowest rank is the best. The fields are
+/// compared in their order, and `false` is lower than `true`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TestRank {
+    /// Servers that can run come first.
+    lacks_image: bool,
+    /// Among them, the user's own come before example servers.
+    is_example: bool,
+    /// The two that the documents describe in detail come before `pdf-generator`.
+    is_pdf_generator: bool,
 }
 
+fn test_rank(applied: &Applied, server: &TenantServer) -> TestRank {
+    TestRank {
+        lacks_image: lacks_image(applied, server),
+        is_example: server.is_example,
+        is_pdf_generator: server.kind == ServerKind::PdfGenerator,
+    }
+}
+
+/// Whether the server cannot run, because neither its image nor a program to run in its place is
+/// available. `applied` is the cluster's report on the applied manifests.
 fn lacks_image(applied: &Applied, server: &TenantServer) -> bool {
     applied.without_program.iter().any(|entry| entry.owner == server.workload)
 }
@@ -392,6 +409,8 @@ pub(super) async fn running_servers(
     } else {
         ServerSelection { tested: vec![world.stage.find_server(name)?], untested: Vec::new() }
     };
+    // A left-out `pdf-generator` is normal, because it ranks below the others. Any other server is
+    // left out because its own image is missing.
     for server in untested.iter().filter(|server| server.kind != ServerKind::PdfGenerator) {
         world.record_not_checked(
             server.to_string(),
@@ -400,6 +419,7 @@ pub(super) async fn running_servers(
         );
     }
 
+    // Start all servers before waiting for any, so that they start at the same time.
     for server in &tested {
         start_unless_running(world, server).await?;
     }
@@ -430,14 +450,15 @@ async fn start_unless_running(world: &mut World, server: &TenantServer) -> StepR
 /// Waits until the server's pod is ready.
 async fn wait_for_pod(world: &mut World, server: &TenantServer) -> StepResult {
     // Kubernetes sets `REDIS_PORT=tcp://…` for a Service named `redis`, which may crash the server.
-    // The step about that variable reports this once. Here the crash only skips the scenario.
+    // The step about that variable reports this once. Here the crash only skips the scenario:
+    // `unless` turns a violation into a skip if there is a reason.
     let skip_reason = match world.stage.injected_port(&server.workload)? {
         Some(injected) if !server.is_example => Some(injected.message),
         _ => None,
     };
     world
         .stage
-        .await_ready_pod(server, None)
+        .await_ready_pod(server, /* replaced_uid */ None)
         .await
         .map_err(|failure| failure.unless(skip_reason))?;
     Ok(())
@@ -454,6 +475,7 @@ async fn connect(world: &mut World, server: &mut TenantServer) -> StepResult {
         return Ok(());
     };
 
+    // The endpoint and tools are known. Only check that the server answers, as after a restart.
     *server = remembered_server;
     match list_tools(world, server).await? {
         Ok(_) => Ok(()),

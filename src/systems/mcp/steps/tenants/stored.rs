@@ -2,7 +2,8 @@
 //! Protocol) server. They check what a server stores, and what it loads.
 //!
 //! A *tenant* is a customer of such a server, stored as JSON under `mcp:SERVER:tenant:ID`. Its
-//! *backend* is its database or object store, which is marked with a *text*, such as a table name.
+//! *backend* is its database or object store. A step can give a `text` that names the backend's
+//! table or bucket, so that an answer shows which backend the server used.
 //!
 //! A *violation* is a failure that counts against the server. `Failure::broken` only means that the
 //! step could not decide. `declare!` records what a step does, such as starting a backend.
@@ -66,6 +67,7 @@ impl TenantSample {
     /// Returns the scenario's record for a copy with this id.
     fn record_for(&self, copy_id: &str) -> StepResult<RegisteredTenant> {
         let mut copy = self.record.clone();
+        // An answer that must match exactly may name the tenant, so it gets the new id too.
         if let ExpectedAnswer::Answer(answer) = &mut copy.expected {
             *answer = serde_json::from_str(&answer.to_string().replace(&self.id, copy_id))?;
         }
@@ -113,6 +115,7 @@ async fn check_key(
         Some(seconds @ 0..) => {
             Err(server.violation(format!("{key} in database {database} expires in {seconds} s")))
         }
+        // `TTL` answers -2 for a key that does not exist.
         _ => Err(missing_key_failure(world, server, database, key).await),
     }
 }
@@ -166,7 +169,8 @@ async fn check_parameters(
 
     let Some(difference) = first_difference(tenant, &arguments, &stored) else { return Ok(()) };
     let message = format!("{key} in database {database} is not what was registered: {difference}");
-    // `titled` ignores a text that is unsuitable as a title, so the first call sets the fallback.
+    // `titled` ignores a text that is not valid as a title, such as one that is too long. So the
+    // first call sets a short fallback.
     Err(server
         .violation(message)
         .titled(&format!("{key} is not stored as it was registered"))
@@ -180,6 +184,7 @@ async fn take_sample(
     server: &TenantServer,
     text: Option<&str>,
 ) -> StepResult<TenantSample> {
+    // The number of tenants so far makes the id unique in the scenario.
     let id = format!("specimen{}", world.state.get::<TenantsState>().tenants.len());
     register_tenant(world, server, &id, text).await?;
 
@@ -189,8 +194,8 @@ async fn take_sample(
     };
     world.command_in_database(server.database, &["DEL", &server.redis_key(&id)]).await?;
 
-    let tenant = world.registered_tenant(server, &id)?;
-    Ok(TenantSample { id, json, record: tenant })
+    let record = world.registered_tenant(server, &id)?;
+    Ok(TenantSample { id, json, record })
 }
 
 /// Writes a valid tenant to the server's database, under the key prefix of another server.
@@ -213,11 +218,11 @@ async fn the_database_holds_the_tenant(
     world: &mut World,
     database: u64,
     tenant: String,
-    server: String,
+    server_name: String,
     key: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         let result = check_parameters(world, &server, &tenant, database, &key).await;
         failures.extend(result.err());
     }
@@ -230,11 +235,11 @@ async fn the_database_holds_the_tenant(
 #[then(expr = "the {string} server has stored the tenant {string} as JSON with all its parameters")]
 async fn the_tenant_is_stored_as_json(
     world: &mut World,
-    server: String,
+    server_name: String,
     tenant: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         let key = server.redis_key(&tenant);
         let result = check_parameters(world, &server, &tenant, server.database, &key).await;
         failures.extend(result.err());
@@ -246,12 +251,12 @@ async fn the_tenant_is_stored_as_json(
 #[then(expr = "the {string} server has stored the tenant {string} in database {int}")]
 async fn the_tenant_is_stored_in(
     world: &mut World,
-    server: String,
+    server_name: String,
     tenant: String,
     database: u64,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         let result = check_key(world, &server, database, &server.redis_key(&tenant)).await;
         failures.extend(result.err());
     }
@@ -264,15 +269,15 @@ async fn the_tenant_is_stored_in(
 #[then(expr = "the {string} server has stored the tenant {string} in its own database")]
 async fn the_tenant_is_stored_in_its_own_database(
     world: &mut World,
-    server: String,
+    server_name: String,
     tenant: String,
 ) -> StepResult {
     let mut failures = Vec::new();
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         let database = DOCUMENTED_SERVERS
             .iter()
-            .find(|(name, ..)| *name == server.name)
-            .map_or(server.database, |(.., documented_database)| *documented_database);
+            .find(|documented| documented.name == server.name)
+            .map_or(server.database, |documented| documented.database);
         let result = check_key(world, &server, database, &server.redis_key(&tenant)).await;
         failures.extend(result.err());
     }
@@ -282,8 +287,12 @@ async fn the_tenant_is_stored_in_its_own_database(
 /// Waits up to 30 seconds until the server has saved the tenant, for example after Redis was
 /// unavailable.
 #[then(expr = "Redis eventually has the tenant {string} of the {string} server")]
-async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String) -> StepResult {
-    for server in running_servers(world, &server).await? {
+async fn redis_has_the_tenant(
+    world: &mut World,
+    tenant: String,
+    server_name: String,
+) -> StepResult {
+    for server in running_servers(world, &server_name).await? {
         let endpoint = world.endpoint(server.database).await?;
         let client = world.client().await?;
         let key = server.redis_key(&tenant);
@@ -311,12 +320,16 @@ declare!(the_server_stores_again: StartsBackend);
 /// Registers a new tenant every two seconds until one of them is in Redis.
 /// Fix: In the server's code, connect to Redis again after an error.
 #[then(expr = "the {string} server stores new tenants again within {int} seconds")]
-async fn the_server_stores_again(world: &mut World, server: String, seconds: u64) -> StepResult {
-    for server in running_servers(world, &server).await? {
+async fn the_server_stores_again(
+    world: &mut World,
+    server_name: String,
+    seconds: u64,
+) -> StepResult {
+    for server in running_servers(world, &server_name).await? {
         let endpoint = world.endpoint(server.database).await?;
         let client = world.client().await?;
         let registration = server.invocation(ToolPurpose::Register)?;
-        let values = tenant_values(world, &server, "later", None).await?;
+        let values = tenant_values(world, &server, "later", /* text */ None).await?;
 
         let attempts = Cell::new(0);
         let poll =
@@ -360,16 +373,16 @@ declare!(tenants_are_registered: StartsBackend);
 /// Registers tenants, and writes 5,000 unrelated keys and another server's tenant to the same
 /// database.
 #[given(expr = "{int} tenants are registered at the {string} server, among other keys")]
-async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> StepResult {
-    for server in running_servers(world, &name).await? {
-        let sample = take_sample(world, &server, None).await?;
+async fn tenants_are_registered(world: &mut World, count: u64, server_name: String) -> StepResult {
+    for server in running_servers(world, &server_name).await? {
+        let sample = take_sample(world, &server, /* text */ None).await?;
         write_foreign_tenant(world, &server, &sample).await?;
         // A bulk load runs the command once for each number, which replaces `{}`.
         let other_keys = Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEY_COUNT);
         data::load(world, server.database, other_keys, OTHER_KEY_COUNT).await?;
     }
 
-    for server in running_servers(world, &name).await? {
+    for server in running_servers(world, &server_name).await? {
         for number in 0..count {
             // The tenants alternate between two backends. That shows whether the server connects
             // each one to its own backend again.
@@ -386,10 +399,11 @@ declare!(redis_holds_tenants: StartsBackend);
 /// Writes valid tenants directly to Redis, and damaged or foreign entries that the server must
 /// ignore.
 #[given(expr = "Redis holds {int} tenants of the {string} server, and some invalid entries")]
-async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> StepResult {
-    for server in running_servers(world, &server).await? {
-        let mut sample = take_sample(world, &server, None).await?;
-        // The bulk load replaces each `{}` by a number. An empty JSON object must not be replaced.
+async fn redis_holds_tenants(world: &mut World, count: u64, server_name: String) -> StepResult {
+    for server in running_servers(world, &server_name).await? {
+        let mut sample = take_sample(world, &server, /* text */ None).await?;
+        // The bulk load replaces each `{}` by a number, which would turn `"options": {}` into
+        // `"options": 7`. A space keeps the JSON the same and hides it from that replacement.
         sample.json = sample.json.replace("{}", "{ }");
 
         write_numbered_tenants(world, &server, &sample, count).await?;
@@ -420,8 +434,8 @@ async fn write_numbered_tenants(
     Ok(())
 }
 
-/// Writes entries that are not tenants under the server's key prefix. Their keys sort before those
-/// of the tenants.
+/// Writes entries that are not tenants under the server's key prefix: JSON that is cut off, JSON
+/// that is no object, and a key that is no string. Their keys sort before those of the tenants.
 async fn write_invalid_entries(world: &mut World, server: &TenantServer) -> StepResult {
     let entries = [
         ("SET", "a-damaged", "{\"tenant_id\": \"a-dam"),
@@ -443,10 +457,10 @@ declare!(another_server_writes: StartsBackend);
 async fn another_server_writes(
     world: &mut World,
     tenant: String,
-    server: String,
+    server_name: String,
     text: String,
 ) -> StepResult {
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         let sample = take_sample(world, &server, Some(&text)).await?;
         let json = sample.json_for(&tenant);
         world
@@ -462,12 +476,12 @@ async fn another_server_writes(
 #[then(expr = "the {string} server has these {int} tenants and no other")]
 async fn the_server_has_these_tenants(
     world: &mut World,
-    server: String,
+    server_name: String,
     count: usize,
 ) -> StepResult {
     // Without any tenant the step would prove nothing, so the scenario must not pass.
     world.require_premise(Premise::AtLeastOne("tenant"), count > 0);
-    for server in running_servers(world, &server).await? {
+    for server in running_servers(world, &server_name).await? {
         let tenants = numbered_tenants(world, &server);
         if tenants.len() != count {
             return Err(Failure::broken(format!(
@@ -476,6 +490,7 @@ async fn the_server_has_these_tenants(
             )));
         }
 
+        // Call at most `MAX_CALLS` tenants, evenly spaced, and always the last one.
         let spacing = count.div_ceil(MAX_CALLS).max(1);
         let selected: Vec<String> = tenants.into_iter().rev().step_by(spacing).collect();
         check_tenants_are_in_memory(world, &server, &selected).await?;
@@ -524,6 +539,9 @@ fn hidden_key(tenant: &str) -> String {
     format!("hidden:{tenant}")
 }
 
+/// Checks that the server has not loaded the tenant under another server's key prefix. That
+/// tenant's backend has the table or bucket [`DEFAULT_TEXT`], so an answer with it shows that it
+/// was loaded.
 async fn check_foreign_tenant_is_ignored(world: &mut World, server: &TenantServer) -> StepResult {
     if let ToolCallResult::Done(answer) = call_for(world, server, FOREIGN_TENANT).await?
         && contains(&answer, DEFAULT_TEXT)

@@ -1,12 +1,13 @@
 //! Chooses a server's tools and guesses their arguments, from its answer to `tools/list`.
 //!
 //! The steps that test an MCP (Model Context Protocol) server need two of its tools: one that
-//! registers a *tenant* (a customer, with the address of its database or object store), and one
-//! that shows that the tenant works.
+//! registers a *tenant* (a customer, with the address of its database or object store, its
+//! *backend*), and one that shows that the tenant works.
 //!
 //! Each server names its tools and arguments differently, so they are recognised by the words in
 //! their names. The result contains placeholders such as `{tenant}` and `{host}`, which are filled
-//! in for each call. Nothing here calls a tool.
+//! in for each call. `{text}` becomes the name by which the tenant is recognised in an answer, such
+//! as that of its bucket. Nothing here calls a tool.
 
 use super::backend::port;
 use crate::{
@@ -114,6 +115,7 @@ pub(super) fn discover_invocation(
     let tool = choose_tool(tools, kind, purpose, config)?;
 
     let mut arguments = ToolInputSchema { root: &tool.input_schema, kind, purpose }.arguments();
+    // An argument that the config file gives needs no guess, so drop those before the check.
     arguments.retain(|name, _| !config.arguments.contains_key(name));
     let unguessed_names: Vec<String> = arguments
         .iter()
@@ -178,6 +180,7 @@ fn candidate_tools(tools: &[Tool], kind: ServerKind, purpose: ToolPurpose) -> Ve
         ServerKind::PdfGenerator => &["pdf"],
     };
 
+    // Look for the usual name first. To test a tenant, any harmless tool that takes one will do.
     let mut candidates: Vec<&Tool> =
         tools.iter().filter(|tool| has_all_words(&tool.name, keywords)).collect();
     if candidates.is_empty() && purpose == ToolPurpose::Call {
@@ -237,7 +240,8 @@ impl<'a> ToolInputSchema<'a> {
         self.guess_object(self.root, depth)
     }
 
-    /// Follows `$ref`, and unwraps an optional type.
+    /// Follows `$ref`, and unwraps an optional type such as
+    /// `anyOf: [{type: string}, {type: null}]`.
     fn resolve(&self, mut schema: &'a Value) -> &'a Value {
         for _ in 0..MAX_DEPTH {
             if let Some(referenced) = self.follow_reference(schema) {
@@ -309,6 +313,7 @@ impl<'a> ToolInputSchema<'a> {
         if self.kind == ServerKind::PdfGenerator {
             return guess_for_pdf_generator(argument, &name_words, self.purpose).map(Value::from);
         }
+        // This is a schema of PostgreSQL, whose default is `public`.
         if argument.is_required && matches!(name_words[..], ["schema"] | ["schema", "name"]) {
             return Some(json!("public"));
         }
@@ -367,6 +372,7 @@ fn is_tenant_id(argument: &ToolArgument<'_>, name_words: &[&str]) -> bool {
     match name_words {
         ["tenant"] | ["tenant", "id"] => argument.is_text(),
         ["tenant", "name"] => argument.is_required,
+        // A bare `id` or `name` is the tenant's, unless there is also one such as `tenant_id`.
         ["id" | "name"] => argument.is_required && !argument.has_sibling(&["tenant"]),
         _ => false,
     }
@@ -441,10 +447,12 @@ fn guess_connection_text(
         {
             "{host}"
         }
+        // Without a switch such as `secure`, only the scheme can say that there is no TLS.
         [.., "endpoint"] if kind == ServerKind::Minio && !argument.has_sibling(TLS_WORDS) => {
             "{url}"
         }
         [.., "host" | "hostname" | "endpoint" | "address"] => "{endpoint}",
+        // An optional URL beside a `host` is another way to say the same, so it is left out.
         [.., "dsn" | "url" | "uri" | "conninfo"] | ["connection", "string"]
             if argument.is_required || !argument.has_sibling(&["host"]) =>
         {
