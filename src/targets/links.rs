@@ -157,6 +157,8 @@ async fn live_pod(key: &ObjectKey, target: &dyn Target) -> Result<Value, TargetE
 
 /// Returns the IP addresses that belong to this pod alone. Fails if it has none.
 fn addresses(key: &ObjectKey, pod: &Value) -> Result<Vec<IpAddr>, TargetError> {
+    // Such a pod shares its address with its node. Dropping that address would also hit the node's
+    // own traffic, such as the kubelet's probes.
     if pod["spec"]["hostNetwork"] == true {
         let reason = format!("{key} has the address of its node, from which probes come");
         return Err(Unsupported { capability: Capability::Partition, reason }.into());

@@ -218,8 +218,9 @@ pub enum Order {
     Start,
     /// Like `Start`, but discard the files that the container wrote outside its volumes.
     Recreate,
-    /// The pod is about to be deleted, as by `docker compose down`. The next pod of the same
-    /// Compose service gets its address, and no service starts until all such pods are gone.
+    /// Announce that the pod is about to be deleted, as by `docker compose down`. The next pod of
+    /// the same Compose service then gets this pod's address. No service starts again until all
+    /// pods with this order are gone.
     Remove,
 }
 
@@ -231,7 +232,8 @@ pub struct Skip {
     pub(crate) probe_delays: bool,
     /// A container that crashes restarts sooner.
     pub(crate) back_offs: bool,
-    /// A frequent readiness probe that passes runs only once per `failureThreshold` periods.
+    /// A readiness probe with a short period runs less often while it passes: only once per
+    /// `failureThreshold` periods.
     pub(crate) repeated_probes: bool,
 }
 
@@ -241,6 +243,9 @@ impl Skip {
 }
 
 /// The result of [`Target::apply`]: how the running objects differ from the manifests.
+///
+/// For example, if a container's image is not available, a stand-in may run in its place. That is a
+/// program of this machine, such as its own `redis-server`.
 #[derive(Clone, Debug, Default)]
 pub struct Applied {
     /// Containers that are not started, because neither their image nor a stand-in is available.
@@ -252,8 +257,9 @@ pub struct Applied {
     pub pulled: BTreeSet<String>,
     /// Images that are replaced by a program of this machine.
     pub stand_ins: BTreeSet<String>,
-    /// One sentence for each object or field that the target accepts but ignores, such as a
-    /// ServiceMonitor without its CRD.
+    /// Sentences for the report. There is one for each object or field that the target accepts but
+    /// ignores, such as a ServiceMonitor without its CRD. The texts of some entries of `assumed`
+    /// are repeated here.
     pub remarks: Vec<String>,
     /// The differences between the running deployment and the manifests.
     pub assumed: Vec<Assumption>,
@@ -277,8 +283,11 @@ impl Applied {
             .map(|assumption| &assumption.text)
     }
 
-    /// Whether the stand-in may be newer than the image. A tag such as `7` means the latest 7.x,
-    /// unless a digest pins it.
+    /// Whether the Redis that runs in place of `image` may be newer than the one in the image.
+    ///
+    /// That is so if it is known to be another version. It is also so for a stand-in of an image
+    /// with a digest: `redis:7` means the latest 7.x, but `redis:7@sha256:…` may be pinned to 7.0,
+    /// while the stand-in is 7.4.
     pub(crate) fn may_run_later_version(&self, image: &str) -> bool {
         let has_digest = image.contains('@');
         self.other_version(image).is_some() || (has_digest && self.stand_ins.contains(image))
@@ -417,10 +426,12 @@ pub trait Target: Send + Sync {
     /// Resumes a frozen container.
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError>;
 
-    /// Silently drops packets on these links, for both established and new connections.
+    /// Silently drops packets on these links, for both established and new connections. A link is
+    /// the traffic from one pod to another, and `loss` says whether all packets are dropped or only
+    /// some.
     ///
-    /// A link connects the addresses that its pods have now. Traffic from their nodes, including
-    /// probes, still arrives.
+    /// The rule is tied to the IP addresses that the pods have now. Traffic from their nodes,
+    /// including probes, still arrives.
     async fn cut(&self, links: &[Link], _loss: Loss) -> Result<(), TargetError> {
         Err(partition_unsupported(links).into())
     }
@@ -444,14 +455,14 @@ pub trait Target: Send + Sync {
     /// Stops everything at once, keeps only volumes, and starts again.
     async fn restart_everything(&self) -> Result<(), TargetError>;
 
-    /// Returns the container of a ready client pod in the namespace. The first call creates the
-    /// pod.
+    /// Returns the container of a ready client pod in the namespace. A client pod is one that the
+    /// run adds to reach Redis from inside the cluster. The first call creates it.
     ///
     /// The container has this program at `/usr/local/bin/redis-conformance`.
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError>;
 
-    /// Starts another client pod with this name and only these labels, so that network policies
-    /// treat it as an application. The caller deletes it.
+    /// Starts another client pod, with the names in `container` and only these labels, so that
+    /// network policies treat it as an application. The caller deletes it.
     async fn client_with_labels(
         &self,
         container: &ContainerRef,
@@ -482,8 +493,9 @@ pub trait Target: Send + Sync {
         Err(Unsupported { capability: Capability::RootOwnedVolumes, reason }.into())
     }
 
-    /// Returns an operation of a container that this machine refused, although a cluster would
-    /// allow it. If there is one, the result of the scenario says nothing about the manifests.
+    /// Returns something that a container tried and this machine refused, although a cluster would
+    /// allow it. An example is a change to another user, on a machine that can run processes under
+    /// only one. The result of the scenario then says nothing about the manifests.
     async fn limit_hit(&self) -> Option<Unsupported> {
         None
     }
@@ -511,8 +523,9 @@ pub trait Target: Send + Sync {
         self.capability(Capability::MemoryLimit).await
     }
 
-    /// Gives each future volume its own file system. The files on it count as memory of the
-    /// container, so memory limits are lifted.
+    /// Gives each future volume its own file system, whose size can be changed. That file system is
+    /// in memory, and its files would count against the container's memory limit, so those limits
+    /// are lifted.
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
         Err(capacity::volume_size_unsupported())
     }
@@ -526,8 +539,9 @@ pub trait Target: Send + Sync {
         Err(capacity::volume_size_unsupported())
     }
 
-    /// Watches the volume that holds this directory. When the pod's processes have exited, their
-    /// unsynced data is dropped.
+    /// Prepares a simulated power loss: starts to watch which data the pod's processes sync on the
+    /// volume that holds this directory. When they have all exited, the data that they did not sync
+    /// is dropped.
     async fn watch_disk(
         &self,
         _container: &ContainerRef,

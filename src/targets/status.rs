@@ -1,6 +1,9 @@
 //! Parses the container statuses of a live pod.
 //!
 //! Kubernetes reports a native sidecar among the init containers. This module tells the two apart.
+//!
+//! Docker Compose services also run as pods, under this crate's own kubelet. The two constants
+//! below mark where that kubelet has to account for Docker's restart policies.
 
 use crate::manifest::json::{list, text};
 use serde::Serialize;
@@ -10,9 +13,9 @@ use std::fmt;
 /// The exit message of a container that the restart policy of its Compose service leaves stopped.
 /// This crate's own kubelet writes it, to imitate Docker.
 pub(crate) const LEFT_STOPPED: &str = "its restart policy leaves it stopped";
-/// The reason of a Kubernetes event that this crate's own kubelet records. It means that a
-/// container has crashed and is restarted, although Docker would leave it stopped. The event's
-/// field path names the container.
+/// The `reason` of the Kubernetes event that this crate's own kubelet records when it restarts a
+/// crashed container that Docker would have left stopped. The event's field path names the
+/// container.
 pub(crate) const RETRIED_CRASH: &str = "RetriedCrash";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -94,16 +97,19 @@ impl<'p> ContainerStatus<'p> {
         Self::all(pod).find(|status| status.kind == ContainerKind::Main).unwrap_or_default()
     }
 
-    /// Returns the earlier containers that keep this one from starting: init containers that have
-    /// not completed, and sidecars that have not started. Sidecars no longer count once this
-    /// container has run.
+    /// Returns the earlier containers that keep `container` from starting: init containers that
+    /// have not completed, and sidecars that have not started.
+    ///
+    /// Sidecars only delay the first start. If one crashes later, `container` does not wait for it.
     pub(crate) fn awaited_by(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
         let own_status = Self::for_container(pod, container);
         let is_waiting = matches!(own_status.state, ContainerState::Waiting { .. });
+        // A container that waits after a crash has run too.
         let has_run = own_status.restarts > 0 || !is_waiting;
 
         let earlier = Self::all(pod).take_while(move |status| status.name != container);
         earlier.filter(move |status| match status.kind {
+            // Kubernetes reports an init container as ready once it has completed.
             ContainerKind::Init => !status.ready,
             ContainerKind::Sidecar => !status.started && !has_run,
             ContainerKind::Main => false,
@@ -145,7 +151,8 @@ impl<'p> ContainerStatus<'p> {
     }
 
     /// Whether the image is missing because the network is down or the registry limits pulls. The
-    /// kubelet passes on its runtime's error only as text.
+    /// status has no code for that, so this searches its message for the errors of container
+    /// runtimes.
     pub(crate) fn lacks_registry(&self) -> bool {
         const REGISTRY_ERRORS: [&str; 6] = [
             "failed to do request",

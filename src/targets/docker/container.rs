@@ -52,7 +52,8 @@ const MAIN_SCRIPT: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat /leash";
 /// however it ends.
 ///
 /// The script first prints `yes` if Docker's kernel allows user namespaces only to processes with
-/// `CAP_SYS_ADMIN`, as Ubuntu's does.
+/// `CAP_SYS_ADMIN`, as Ubuntu's does. That is so if the first of the two settings that it reads is
+/// 1, or the second is 0.
 const KEEP_ALIVE_SCRIPT: &str = r#"cd /proc/sys/kernel
 case $(cat apparmor_restrict_unprivileged_userns 2>/dev/null)/$(cat unprivileged_userns_clone 2>/dev/null) in 1/* | */0) echo yes ;; *) echo no ;; esac
 mkfifo -m 600 /leash 2>/dev/null; exec cat >/leash"#;
@@ -110,17 +111,17 @@ impl DockerContainer {
     /// Docker refuses to start the container.
     pub(super) async fn start(docker: Docker, image: &str) -> Result<Self, DockerError> {
         // Only a running container can show whether the capability is needed.
-        let with_sys_admin = false;
-        let unprivileged = Self::create(docker.clone(), image, with_sys_admin).await?;
+        let unprivileged = Self::create(docker.clone(), image, /* with_sys_admin */ false).await?;
         if !unprivileged.needs_sys_admin {
             return Ok(unprivileged);
         }
 
         unprivileged.remove().await?;
-        let with_sys_admin = true;
-        Self::create(docker, image, with_sys_admin).await
+        Self::create(docker, image, /* with_sys_admin */ true).await
     }
 
+    /// Starts a container and the session that keeps it alive, and reads from that session whether
+    /// `CAP_SYS_ADMIN` is needed.
     async fn create(
         docker: Docker,
         image: &str,
@@ -148,7 +149,8 @@ impl DockerContainer {
     ) -> Result<Option<File>, DockerError> {
         let mut available = Vec::new();
         for name in names {
-            // An image that Docker saves by its digest has no name in the archive.
+            // An image such as `redis@sha256:…` is left out. Docker would save it without a name,
+            // so it could not be found in the archive.
             let has_digest = name.contains('@');
             if !has_digest && self.has_original_image(name).await? {
                 available.push(name.as_str());
@@ -172,7 +174,7 @@ impl DockerContainer {
     async fn has_original_image(&self, name: &str) -> Result<bool, DockerError> {
         let image = match self.docker.inspect_image(name).await {
             Ok(image) => image,
-            // The command will pull it from its registry.
+            // Docker does not have the image. The command will pull it from its registry.
             Err(BollardError::DockerResponseServerError { status_code: 400 | 404, .. }) => {
                 return Ok(false);
             }
@@ -211,6 +213,7 @@ impl DockerContainer {
         } else {
             format!("{COMMAND_SCRIPT} <{}", files::INPUT_FILE)
         };
+        // `sh` becomes the script's `$0`. The words after it are the `"$@"` that the script runs.
         let mut command =
             ["/bin/sh", "-c", &script, "sh", "redis-conformance"].map(String::from).to_vec();
         command.extend(arguments.iter().map(|argument| argument.to_string_lossy().into_owned()));
@@ -223,6 +226,7 @@ impl DockerContainer {
         stdout.read_line(&mut pid).await.map_err(|error| DockerError::Lost(error.to_string()))?;
 
         let attached = Attached { stdin, stdout: Box::pin(stdout) };
+        // Forward our signals to the command until its output ends.
         let mut output_end = pin!(self.follow_output(attached, conversation));
         loop {
             tokio::select! {
@@ -381,7 +385,8 @@ async fn start_container(
     match request.start().await {
         Ok(container) => Ok(container),
         Err(error) => {
-            // If Docker has stopped in the meantime, report that as the cause.
+            // Connect again only as a check. If Docker has stopped in the meantime, that fails with
+            // a better message.
             super::connect().await?;
             Err(DockerError::not_started(&error))
         }
@@ -416,7 +421,8 @@ fn into_attached(streams: StartExecResults) -> Result<Attached, DockerError> {
         return Err(DockerError::Lost("it prints nothing".into()));
     };
 
-    // Docker sends both outputs in one stream. A chunk of standard error becomes an empty chunk.
+    // Docker sends both outputs in one stream. A chunk of standard error is written out at once,
+    // and an empty chunk takes its place, which the reader skips.
     let stdout = output.map(|chunk| match chunk.map_err(io::Error::other)? {
         LogOutput::StdErr { message } => {
             forward_output(&message, &mut io::stderr()).map(|()| Default::default())

@@ -102,6 +102,8 @@ async fn run_in_container(
     let exit_code =
         container.run_command(&command.arguments, environment, conversation, &mut signals).await;
 
+    // Every path is tried and the container is removed, even after an error. So the errors are
+    // kept until the end.
     let mut copied_back = Ok(());
     if exit_code.is_ok() {
         for path in &command.writes {
@@ -126,11 +128,12 @@ async fn prepare_container(
 ) -> Result<Option<DockerContainer>, DockerError> {
     let docker = connect().await?;
 
-    // Only the build watches the token, because it may take minutes. Once the command runs, the end
-    // of its input stops it.
+    // Only the build is cancelled by `abandoned`, because it may take minutes. A command that is
+    // already running stops by itself when the caller closes its standard input.
     let Some(built) = abandoned.run_until_cancelled(image.build_if_needed(&docker)).await else {
         return Ok(None);
     };
+    // The lock keeps other runs from replacing the image before the container has started.
     let image_lock = built?;
     let container = DockerContainer::start(docker, &image.name()).await?;
     drop(image_lock);
@@ -190,6 +193,8 @@ impl Signals {
             .iter_mut()
             .map(|(name, signal)| Box::pin(async move { signal.recv().await.map(|()| *name) }));
         let (received, _index, _remaining) = futures::future::select_all(waits).await;
+        // `None` means that a listener can receive no more signals. That counts as a request to
+        // end.
         received.unwrap_or("TERM")
     }
 }

@@ -138,7 +138,8 @@ pub struct Programs {
     redis: Result<Vec<RedisServer>, String>,
     /// The programs that the user has named to run in place of images.
     configured: Vec<ConfiguredProgram>,
-    /// The first Redis version, as major and minor, that has all settings of the manifests.
+    /// The oldest Redis version, as major and minor, that knows all settings which the manifests
+    /// use.
     needed_version: Option<(u32, u32)>,
     /// Pulls images. `None` if registries are turned off, so that only stand-ins run.
     puller: Option<Arc<ImagePuller>>,
@@ -160,7 +161,8 @@ pub struct Replacement {
 struct ConfiguredProgram {
     pattern: String,
     program: PathBuf,
-    /// Set if the program is a Redis or Valkey server. An error says why its version is unknown.
+    /// The server, or why its version could not be read. It is `None` if the program is no Redis or
+    /// Valkey server.
     redis: Option<Result<RedisServer, String>>,
 }
 
@@ -261,10 +263,10 @@ impl Programs {
     /// Pulls an image, unless a program of this machine is meant to replace it. Call this before
     /// starting a container.
     pub async fn fetch(&self, image: &str, policy: Pull) {
-        if let Some(source) = &self.puller
+        if let Some(puller) = &self.puller
             && self.needs_pull(image)
         {
-            source.fetch(image, policy).await;
+            puller.fetch(image, policy).await;
         }
     }
 
@@ -355,6 +357,8 @@ impl Programs {
         let pull_failed = pull_error.is_some();
         let reason_suffix = pull_error.map(|reason| format!(": {reason}")).unwrap_or_default();
 
+        // A shell or HAProxy that the user has configured is the user's choice, and needs no
+        // remark.
         if shell::is_shell(&reference) && !is_configured {
             return Some(format!(
                 "{image}: the shell and the tools of this machine run in its place{reason_suffix}"
@@ -377,7 +381,8 @@ impl Programs {
 
         let redis = self.redis_for(&reference)?.ok()?;
         let tag = reference.tag.as_deref().unwrap_or_default();
-        // A Valkey tag is not a Redis version, so it only counts for a configured server.
+        // Redis 8 is not the same as `valkey:8`, although the numbers match. So a Valkey tag is
+        // compared only with a server that the user has configured for it.
         let is_same_version = redis.matches_tag(tag) && (Self::is_redis(image) || is_configured);
         if is_same_version && !pull_failed {
             return None;
@@ -396,6 +401,7 @@ impl Programs {
     /// `None` for any other image, and if the configured program is not a server.
     pub(crate) fn redis_for(&self, image: &ImageRef) -> Option<Result<&RedisServer, &String>> {
         if let Some(configured) = self.configured_for(image) {
+            // `is_official` covers the official images of both Redis and Valkey.
             let is_server_image = reference::repository(image) == "redis" || image.is_official();
             if !is_server_image {
                 return None;
@@ -470,10 +476,13 @@ impl Programs {
             Some(Err(failure)) => failure,
         };
 
-        // If the registry answered and refused the image, only an example server may replace it.
-        let was_registry_not_asked = failure.unasked;
+        // A stand-in may run if the registry could not be asked, as without a network. If the
+        // registry refused the image, as for a mistyped tag, a stand-in would hide that mistake, so
+        // only an example server may run. If Docker failed, it may still have the real image, and
+        // nothing may run in its place.
+        let registry_was_unavailable = failure.unasked;
         let may_fall_back = !failure.is_docker_error
-            && (was_registry_not_asked || self.resembles_example_server(image));
+            && (registry_was_unavailable || self.resembles_example_server(image));
         if !may_fall_back {
             return Err(image_unavailable(image, failure.reason));
         }
@@ -500,6 +509,7 @@ impl Programs {
             return configured_stand_in(image, &configured.program);
         }
 
+        // An image that a Compose file builds from source has no stand-in.
         if let Some(built) = BuiltImage::from_reference(image) {
             return Err(image_unavailable(image, built::missing_image_message(&built)));
         }

@@ -154,11 +154,13 @@ fn find_tool(server: &Path, name: &str) -> Option<PathBuf> {
     next_to_server.filter(|path| path.is_file()).or_else(|| which::which(name).ok())
 }
 
-/// Chooses the server that runs in place of the image with this tag.
+/// Chooses the server that runs in place of the image with this tag. That is normally the one with
+/// the nearest version.
 ///
-/// That is normally the nearest version. `needed` is the first version, as major and minor, that
-/// has all settings of the manifests. If the image is that new and the nearest server is not, the
-/// oldest server that is new enough is chosen instead.
+/// `needed` is the oldest version, as major and minor, that knows all settings of the manifests.
+/// Suppose that the tag is `7.4`, a setting needs 7.2, and 7.0 and 8.0 are installed. The nearest,
+/// 7.0, would refuse a setting that the real image accepts. So the oldest server that is new
+/// enough, 8.0, is chosen instead.
 pub(super) fn choose<'a>(
     servers: &'a [RedisServer],
     tag: &str,

@@ -52,7 +52,8 @@ pub(super) struct PullFailure {
     pub(super) unasked: bool,
     /// Whether Docker failed. Docker may have the image, so no stand-in may run instead.
     pub(super) is_docker_error: bool,
-    /// Whether the registry does not know the name, as with an image that was built locally.
+    /// Whether the user may have built the image locally, because the registry does not know its
+    /// name or hides it behind a login.
     may_be_own_build: bool,
 }
 
@@ -62,7 +63,10 @@ impl From<ImageError> for PullFailure {
         let is_docker_error = matches!(error, ImageError::Docker { .. });
         let may_be_own_build = match &error {
             ImageError::Unknown { reference, near: similar_tags, .. } => {
-                similar_tags.is_empty() && ImageRef::parse(reference).copy_if_withdrawn().is_none()
+                // Similar tags suggest a typo, and a tag that its publisher has withdrawn was once
+                // public. Neither is a local build.
+                let was_withdrawn = || ImageRef::parse(reference).copy_if_withdrawn().is_some();
+                similar_tags.is_empty() && !was_withdrawn()
             }
             // The registry asked for a login, and none was found.
             ImageError::Login { known: false, .. } => true,
@@ -181,16 +185,19 @@ impl ImagePuller {
         // In the container of `--target docker`, the host has already tried to pull the image.
         let policy = match self.supplied_by_host.get(image) {
             Some(Some(failure)) => return Err(failure.clone()),
+            // The host has succeeded, so the image in the cache is already the newest.
             Some(None) if policy == Pull::Always => Pull::IfNotPresent,
             _ => policy,
         };
 
-        let mut registry_result = None;
+        // With `Always`, an image from the registry wins at once. Any other result is kept in case
+        // Docker lacks the image, so that the registry is not asked twice.
+        let mut earlier_attempt = None;
         if policy == Pull::Always {
             match self.pull_from_registry(image, policy) {
-                // `is_saved` means that the image came from Docker or an archive.
+                // `is_saved` marks a cached image that came from Docker or an archive instead.
                 Ok(pulled) if !pulled.is_saved => return runnable_image(pulled, String::new()),
-                failed_or_from_docker => registry_result = Some(failed_or_from_docker),
+                other_result => earlier_attempt = Some(other_result),
             }
         }
 
@@ -206,11 +213,14 @@ impl ImagePuller {
             }
         };
 
-        match registry_result.unwrap_or_else(|| self.pull_from_registry(image, policy)) {
+        let registry_result =
+            earlier_attempt.unwrap_or_else(|| self.pull_from_registry(image, policy));
+        match registry_result {
             Ok(pulled) => runnable_image(pulled, docker_note),
             Err(mut failure) => {
-                // The note is empty if Docker lacks the image, or if its daemon does not run.
-                let has_no_daemon = docker_note.is_empty() && lookup != DockerLookup::Absent;
+                // An unreachable Docker gives an empty note only if its daemon simply does not run.
+                let has_no_daemon =
+                    matches!(lookup, DockerLookup::Unreachable(_)) && docker_note.is_empty();
                 if failure.may_be_own_build && has_no_daemon {
                     failure.reason.push_str(". If you have built it here, start Docker");
                 } else {
@@ -225,6 +235,8 @@ impl ImagePuller {
     /// it may have an unrelated image with the same name.
     fn take_compose_build(&self, image: &BuiltImage) -> PullResult {
         match self.pull(&image.name(), Pull::Never) {
+            // Neither Docker nor the cache has the image. `unasked` is cleared, because it would
+            // allow a stand-in to run, as after an outage of a registry.
             Err(failure) if failure.unasked => Err(PullFailure {
                 reason: built::missing_image_message(image),
                 unasked: false,
@@ -272,7 +284,8 @@ impl ImagePuller {
             Availability::Unknown | Availability::Up => None,
         };
 
-        // Other pulls need to wait only while the registry's availability is unknown.
+        // While it is unknown whether the registry answers, this pull keeps the lock, so that other
+        // pulls wait for what it finds out. Otherwise they may go on at once.
         let first_pull_guard = if matches!(*guard, Availability::Unknown) {
             Some(guard)
         } else {
@@ -280,6 +293,7 @@ impl ImagePuller {
             None
         };
 
+        // If the registry is known to be down, only the cache is searched.
         let registries = Registries {
             offline: self.registries.offline || outage.is_some(),
             ..self.registries.clone()
@@ -306,6 +320,8 @@ impl ImagePuller {
         registries: &Registries,
         first_pull_guard: Option<MutexGuard<'_, Availability>>,
     ) -> Result<image_store::Image, ImageError> {
+        // The callback cannot change what it captures, hence the cells. Taking the guard out of its
+        // cell and dropping it releases the lock.
         let first_pull_guard = RefCell::new(first_pull_guard);
         let made_progress = Cell::new(false);
 
@@ -319,6 +335,8 @@ impl ImagePuller {
             (self.listener)(image, Some(progress));
         });
 
+        // The guard is still here if no download began. The registry then counts as down if the
+        // pull shows an outage. Otherwise the next pull has to find out.
         if let Some(mut availability) = first_pull_guard.take()
             && !registries.offline
         {

@@ -2,8 +2,10 @@
 //! *stand-in* runs when the real image is not available.
 //!
 //! This machine's shell runs instead, with this machine's BusyBox if the image is based on BusyBox.
-//! That BusyBox lacks some options that the images have, so this module also finds the affected
-//! tools and hides them, which lets the machine's full versions run.
+//! BusyBox is one program that contains many tools, which it calls *applets*.
+//!
+//! This machine's BusyBox lacks some options that the images have, so this module also finds the
+//! affected tools and hides them, which lets the machine's full versions run.
 
 use super::{Image, archive, base_image, reference::repository};
 use crate::manifest::{
@@ -35,8 +37,10 @@ const DISTRIBUTION_IMAGES: [&str; 9] = [
 /// Images whose shell and tools are BusyBox.
 const BUSYBOX_IMAGES: [&str; 2] = ["alpine", "busybox"];
 
-/// Tools with options that the images have and Debian's build of BusyBox lacks. The second item is
-/// either one whole option with its dashes, or the letters of several short options.
+/// Tools with options that the images have and Debian's build of BusyBox lacks.
+///
+/// An option that begins with a dash, such as `--preserve`, stands for itself. Otherwise each
+/// letter is a short option: `nuvz` means `-n`, `-u`, `-v` and `-z`.
 const MISSING_OPTIONS: [(&str, &str); 7] = [
     ("cp", "--preserve"),
     ("find", "-delete"),
@@ -85,7 +89,8 @@ fn incomplete_tools(commands: &[ScriptCommand]) -> Vec<&'static str> {
     let script = lines.join("\n").replace("\\\n", " ");
     let mut tools = Vec::new();
 
-    // Only Alpine's C library understands `\d`. The stand-in has a `grep` wrapper for that.
+    // `grep '\d'` matches a digit only with Alpine's C library. So BusyBox's `grep` is hidden, and
+    // the stand-in's wrapper for `grep`, which understands `\d`, runs instead.
     if script.contains("grep") && script.contains(r"\d") {
         tools.extend(["egrep", "grep"]);
     }
@@ -169,9 +174,10 @@ fn rename_applets(program: &mut [u8], applet_names: &[&str], tools: &[&str]) -> 
         let tool_start = start + previous.len() + 1;
         let last_letter = &mut program[tool_start + tool.len() - 1];
         if next.starts_with(tool) {
-            // `find` becomes `finc`, because `fine` would sort after `findfs`.
+            // `find` becomes `finc`, because `fine` would sort after its neighbour `findfs`.
             *last_letter -= 1;
         } else {
+            // `sort` becomes `soru`.
             *last_letter += 1;
         }
     }

@@ -19,6 +19,20 @@ use tokio::{process::Command, sync::oneshot};
 /// Parts of Docker's error messages that mean that the registry answered and refused the image.
 const REFUSALS: [&str; 4] = ["manifest unknown", "not found", "denied", "no matching manifest"];
 
+/// The place where an image is available after a search or a pull.
+enum FoundImage {
+    /// The image is in this program's cache.
+    InCache(Box<DownloadedImage>),
+    /// The image must be taken from Docker.
+    InDocker,
+}
+
+impl FoundImage {
+    fn in_cache(image: DownloadedImage) -> Self {
+        Self::InCache(Box::new(image))
+    }
+}
+
 /// Gets the images that Docker lacks.
 pub(crate) struct ImageSupplier {
     registries: Registries,
@@ -34,8 +48,8 @@ impl ImageSupplier {
         Self { registries, store: cache_if_usable(limit), listener: Arc::new(listener) }
     }
 
-    /// Whether the config file forbids asking the image's own registry. Docker does not know about
-    /// that setting.
+    /// Whether the config file forbids asking the image's own registry, by setting a mirror or
+    /// offline mode. Docker does not know these settings, so it must not pull such an image.
     pub(crate) fn is_redirected(&self, image: &str) -> bool {
         self.registries.offline
             || self.registries.mirrors.contains_key(&ImageRef::parse(image).registry)
@@ -48,37 +62,39 @@ impl ImageSupplier {
         PullProgressGuard { listener: &self.listener, image }
     }
 
-    /// Gets an image that Docker lacks. Returns the image if it is in our cache, or `None` if
-    /// Docker has pulled it.
-    async fn pull(&self, image: &str) -> Result<Option<DownloadedImage>, PullFailure> {
+    /// Gets an image that Docker lacks. Looks in our cache first, then lets Docker pull, and then
+    /// tries a download of our own.
+    async fn pull(&self, image: &str) -> Result<FoundImage, PullFailure> {
         if let Ok(cached) = self.download(image, Pull::Never).await {
-            return Ok(Some(cached));
+            return Ok(FoundImage::in_cache(cached));
         }
         if self.is_redirected(image) {
-            return self.download(image, Pull::IfNotPresent).await.map(Some);
+            return self.download(image, Pull::IfNotPresent).await.map(FoundImage::in_cache);
         }
 
         let progress_guard = self.announce(image);
         let Err(docker_error) = run_docker(&["pull", "--quiet", "--", image]).await else {
-            return Ok(None);
+            return Ok(FoundImage::InDocker);
         };
         drop(progress_guard);
         if self.store.is_none() {
             return Err(pull_failure(docker_error));
         }
 
-        // Docker may lack a CA certificate or a proxy that we have.
+        // Our own download may still work, because Docker may lack a CA certificate or a proxy that
+        // we have.
         let docker_message = docker_error.to_string();
         let was_refused = REFUSALS.iter().any(|refusal| docker_message.contains(refusal));
         match self.download(image, Pull::IfNotPresent).await {
             // We could not reach the registry, but Docker did and was refused. Report Docker's
             // error, so that no program of this machine runs in place of the image.
             Err(failure) if failure.unasked && was_refused => Err(pull_failure(docker_error)),
-            downloaded => downloaded.map(Some),
+            downloaded => downloaded.map(FoundImage::in_cache),
         }
     }
 
-    /// Gets an image into our cache, without Docker.
+    /// Gets an image into our cache, without Docker. With [`Pull::Never`], it only looks in the
+    /// cache.
     async fn download(&self, image: &str, policy: Pull) -> Result<DownloadedImage, PullFailure> {
         let Some(store) = self.store.clone() else {
             let reason = "no registry may be asked";
@@ -190,7 +206,8 @@ impl ImageSupplier {
 
     /// Gets an image that Docker lacks, and stores it in Docker. The error says why that failed.
     pub(in crate::targets) async fn give_to_docker(&self, image: &str) -> Result<(), String> {
-        // No registry is asked, because it may have an unrelated image with the same name.
+        // An image that a Compose file builds is never pulled, because a registry may have an
+        // unrelated image with the same name.
         if let Some(built) = crate::manifest::compose::BuiltImage::from_reference(image) {
             return Err(super::built::not_in_docker_message(&built));
         }
@@ -198,6 +215,7 @@ impl ImageSupplier {
             return Err(refusal);
         }
 
+        // An image that is loaded from an archive would lose its digest, so Docker must pull it.
         if has_digest(image) {
             let _progress_guard = self.announce(image);
             let pulled = run_docker(&["pull", "--quiet", "--", image]).await;
@@ -205,10 +223,10 @@ impl ImageSupplier {
         }
 
         match self.pull(image).await {
-            Ok(Some(downloaded)) => {
-                load_into_docker(downloaded).await.map_err(|error| format!("{error:#}"))
+            Ok(FoundImage::InCache(downloaded)) => {
+                load_into_docker(*downloaded).await.map_err(|error| format!("{error:#}"))
             }
-            Ok(None) => Ok(()),
+            Ok(FoundImage::InDocker) => Ok(()),
             Err(failure) => Err(failure.reason),
         }
     }
@@ -253,8 +271,8 @@ impl ImageSupplier {
         let mut failure_by_image = super::registry::SuppliedImages::new();
         for ((image, _), result) in images.into_iter().zip(results) {
             match &result {
-                Ok(Some(downloaded)) => delivery.files.extend(downloaded.files()),
-                Ok(None) => delivery.docker_images.push(image.clone()),
+                Ok(FoundImage::InCache(downloaded)) => delivery.files.extend(downloaded.files()),
+                Ok(FoundImage::InDocker) => delivery.docker_images.push(image.clone()),
                 Err(_) => {}
             }
             failure_by_image.insert(image, result.err());
@@ -266,7 +284,9 @@ impl ImageSupplier {
             .push((super::registry::SUPPLIED_IMAGES_VARIABLE.to_owned(), supplied_json));
 
         if !delivery.files.is_empty() {
-            // The cache is `$XDG_CACHE_HOME/redis-conformance/images`.
+            // The files get the same paths in the container, which must therefore look for its
+            // cache in the same place. The cache is two levels below `XDG_CACHE_HOME`, in
+            // `redis-conformance/images`.
             let cache = std::path::absolute(cache()?)?;
             if let Some(cache_home) = cache.ancestors().nth(2) {
                 let cache_home = cache_home.display().to_string();
@@ -276,37 +296,34 @@ impl ImageSupplier {
         Ok(delivery)
     }
 
-    /// Tries the sources in the same order as a local run. Returns the image if it is in our cache,
-    /// or `None` if it comes from Docker.
-    async fn find(
-        &self,
-        image: &str,
-        policy: Pull,
-    ) -> Result<Option<DownloadedImage>, PullFailure> {
+    /// Finds an image, or pulls it. The sources are tried in the same order as in a local run.
+    async fn find(&self, image: &str, policy: Pull) -> Result<FoundImage, PullFailure> {
         // Docker is not used here, because an image that it saves by its digest has no name.
         if has_digest(image) {
-            return self.download(image, policy).await.map(Some);
+            return self.download(image, policy).await.map(FoundImage::in_cache);
         }
 
-        // Docker is not asked for a newer image: that could replace the user's build. `is_saved`
-        // means that the cached image came from Docker or an archive, and not from the registry.
+        // With `Always`, we ask the registry ourselves, because `docker pull` could replace an
+        // image that the user has built under this name. `is_saved` marks a cached image that came
+        // from Docker or an archive, and not from the registry.
         if policy == Pull::Always
             && let Ok(newest) = self.download(image, policy).await
             && !newest.is_saved()
         {
-            return Ok(Some(newest));
+            return Ok(FoundImage::in_cache(newest));
         }
 
+        // If there is no `docker` program to ask, Docker is assumed to have the image.
         let name = image.to_owned();
         let client = find_program("docker").map(crate::targets::image_store::Docker::by);
         let lookup = on_thread(move || client.is_none_or(|client| client.may_have(&name)));
         let docker_may_have_it = lookup.await.map_err(pull_failure)?;
         if docker_may_have_it {
-            return Ok(None);
+            return Ok(FoundImage::InDocker);
         }
 
         if policy == Pull::Never {
-            self.download(image, policy).await.map(Some)
+            self.download(image, policy).await.map(FoundImage::in_cache)
         } else {
             self.pull(image).await
         }

@@ -177,6 +177,7 @@ fn parse_id(text: &str) -> Option<u32> {
 fn read_image_file(tree: &Path, file: &'static str) -> Result<String, AccountError> {
     let unreadable = |cause| AccountError::Unreadable { file, cause };
     let root = File::open(tree).map_err(unreadable)?;
+    // `open_beneath` resolves links within the image. `O_NONBLOCK` avoids hanging on a named pipe.
     let opened = match open_beneath(&root, Path::new(file), OFlag::O_RDONLY | OFlag::O_NONBLOCK) {
         Ok(descriptor) => File::from(descriptor),
         Err(Errno::ENOENT | Errno::ENOTDIR) => return Ok(String::new()),

@@ -127,7 +127,8 @@ impl Blobs<'_> {
         Ok(StoredBlob { digest, size })
     }
 
-    /// Copies `content` to a temporary file. Stops early once the file is larger than `max_size`.
+    /// Copies `content` to a temporary file. Once the file is larger than `max_size`, this stops
+    /// reading and returns what it has. The caller then sees that the size is wrong.
     fn receive(
         &self,
         mut content: impl Read,
@@ -164,7 +165,8 @@ impl ReceivedBlob {
     /// Checks that the blob has the expected size and digest.
     fn verify(&self, expected: &Descriptor) -> Result<(), BlobError> {
         if self.size != expected.size {
-            // A blob that is too large was not read to its end, so its real size is unknown.
+            // A blob that is too large was not read to its end, so its real size is unknown. The
+            // message is then "has more than 100 bytes instead of 100".
             let more_than = if self.size > expected.size { "more than " } else { "" };
             return Err(BlobError::Damaged(format!(
                 "{} has {more_than}{} bytes instead of {}",

@@ -88,7 +88,8 @@ impl Store {
             return Ok(Removal::Absent);
         };
 
-        // The files of an image stay as long as it has another name.
+        // An image may have several names, such as `redis:7` and `redis:7.4`. Only removing the
+        // last one deletes its files, so the others may go even while it is in use.
         let name_count =
             entries.iter().filter(|other| other.record.manifest == entry.record.manifest).count();
         if name_count == 1 && self.is_in_use(&entry.record)? {

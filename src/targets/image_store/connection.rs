@@ -60,7 +60,10 @@ impl RegistryConnection {
         reference: &CheckedImageRef,
     ) -> Result<Self, ImageError> {
         // No proxy is used for a registry on this machine, or for a mirror without encryption.
-        let bypasses_proxy = endpoint.origin.strip_prefix("https://").is_none_or(is_loopback);
+        let bypasses_proxy = match endpoint.origin.strip_prefix("https://") {
+            Some(host) => is_loopback(host),
+            None => true,
+        };
 
         let tls_config = TlsConfig::builder()
             .unversioned_rustls_crypto_provider(crate::base::tls::provider())
@@ -117,6 +120,8 @@ impl RegistryConnection {
             );
             wait::block(pause);
         }
+
+        // This is the last attempt. Its response is returned even if the host is still busy.
         self.send_once(method, url, accept, authorization)
     }
 
@@ -227,6 +232,7 @@ impl RegistryConnection {
         }
     }
 
+    /// Like [`Self::unreachable_error`], but adds the advice to check the network.
     fn network_error(&self, reason: &str) -> ImageError {
         self.unreachable_error(&format!(
             "{reason}; check the name, the network and HTTPS_PROXY, or set a mirror"
@@ -237,7 +243,7 @@ impl RegistryConnection {
         let outage = self.unreachable_error(&explain_tls_error(error));
         match error {
             // An untrusted certificate must not count as an outage, which would allow a
-            // substitute for the image.
+            // substitute for the image. So it gets the same message in another kind of error.
             rustls::Error::InvalidCertificate(_) => self.unsupported_error(outage.to_string()),
             _ => outage,
         }

@@ -56,12 +56,16 @@ pub(crate) enum DockerLookup {
 enum DockerCommandError {
     Failed(String),
     TimedOut(String),
+    /// The command succeeded, but its output is not valid JSON.
+    InvalidOutput(String),
 }
 
 impl DockerCommandError {
     fn into_message(self) -> String {
         match self {
-            Self::Failed(message) | Self::TimedOut(message) => message,
+            Self::Failed(message) | Self::TimedOut(message) | Self::InvalidOutput(message) => {
+                message
+            }
         }
     }
 }
@@ -86,21 +90,23 @@ impl Docker {
         NO_IMAGE_TEXTS.iter().any(|text| message.to_lowercase().contains(text))
     }
 
-    /// Whether Docker has the image, and not only a stand-in for it. An error counts as yes: a pull
-    /// could replace the user's build.
+    /// Whether Docker may have the image, and not only a stand-in for it.
+    ///
+    /// If Docker gives no clear answer, this is true. Otherwise the caller would pull the image,
+    /// which could replace one that the user has built under that name.
     #[cfg(feature = "docker")]
     pub(crate) fn may_have(&self, image: &str) -> bool {
         match self.inspect(image, INSPECT_TIMEOUT) {
-            Ok(Ok(description)) => !Self::describes_stand_in(image, &description),
+            Ok(description) => !Self::describes_stand_in(image, &description),
             Err(DockerCommandError::Failed(message)) => !Self::lacks_image(&message),
-            Ok(Err(_)) | Err(DockerCommandError::TimedOut(_)) => true,
+            Err(DockerCommandError::TimedOut(_) | DockerCommandError::InvalidOutput(_)) => true,
         }
     }
 
     /// Returns the id of the image that Docker has under this name, unless that is a stand-in.
     pub(crate) fn id_of(&self, image: &str) -> Option<String> {
         let name = CheckedImageRef::parse(image).ok()?.to_string();
-        let Ok(Ok(description)) = self.inspect(&name, INSPECT_TIMEOUT) else { return None };
+        let description = self.inspect(&name, INSPECT_TIMEOUT).ok()?;
         if Self::describes_stand_in(&name, &description) {
             return None;
         }
@@ -123,20 +129,18 @@ impl Docker {
         }
     }
 
-    /// Runs `docker image inspect`. The inner result is that of parsing its output.
+    /// Runs `docker image inspect`. Returns its output as JSON.
     ///
     /// No `--format` template is used: the names of fields and the handling of absent ones differ
     /// between clients.
-    fn inspect(
-        &self,
-        image: &str,
-        timeout: Duration,
-    ) -> Result<serde_json::Result<Value>, DockerCommandError> {
+    fn inspect(&self, image: &str, timeout: Duration) -> Result<Value, DockerCommandError> {
         let output = self.run("inspect", image, timeout, read_json)?;
-        match output.error_message {
-            Some(message) => Err(DockerCommandError::Failed(message)),
-            None => Ok(output.value),
+        if let Some(message) = output.error_message {
+            return Err(DockerCommandError::Failed(message));
         }
+        output.value.map_err(|error| {
+            DockerCommandError::InvalidOutput(format!("its description cannot be read: {error}"))
+        })
     }
 
     /// Runs `docker image VERB IMAGE`, and passes its standard output to `read_stdout`.
@@ -218,27 +222,23 @@ impl Store {
         })
     }
 
-    /// Like [`Store::take_from`], but also returns the reason why Docker's image is not used.
+    /// Copies an image from Docker into the cache, like [`Store::take_from`]. If Docker's image is
+    /// not used, the result also says why.
     pub(crate) fn look_up(
         &self,
         docker: &Docker,
         reference: &str,
     ) -> Result<DockerLookup, ImageError> {
         let reference = CheckedImageRef::parse(reference)?;
-        // An image that Docker saves by its digest has no name, and its registry has it anyway.
+        // Docker is skipped for a name such as `redis@sha256:…`. The archive that it saves for one
+        // would lack the name, and the registry has exactly that image anyway.
         if reference.digest.is_some() {
             return Ok(DockerLookup::Absent);
         }
 
         let name = reference.to_string();
         let description = match docker.inspect(&name, INSPECT_TIMEOUT) {
-            Ok(Ok(description)) => description,
-            Ok(Err(error)) => {
-                return Err(docker_error(
-                    &name,
-                    format!("its description cannot be read: {error}"),
-                ));
-            }
+            Ok(description) => description,
             Err(DockerCommandError::Failed(message)) if Docker::lacks_image(&message) => {
                 return Ok(DockerLookup::Absent);
             }
@@ -279,7 +279,8 @@ impl Store {
             (Err(error @ ImageError::Platform { .. }), _) => {
                 return Ok(DockerLookup::WrongPlatform(error.to_string()));
             }
-            // Docker's message says why the archive is incomplete.
+            // `docker save` has failed. Its message says more than our error about the incomplete
+            // archive would.
             (Ok(_) | Err(ImageError::Archive { .. }), Some(message)) => {
                 return Err(docker_error(name, message));
             }
@@ -292,8 +293,9 @@ impl Store {
             _ => return Err(docker_error(name, "its archive does not name it".to_owned())),
         };
 
-        // Loading has recorded the digest of the configuration. With the containerd image store,
-        // Docker's id is the digest of an index instead.
+        // Record Docker's id, so that the next lookup can tell whether the copy is up to date.
+        // Loading has recorded the digest of the configuration, which is often the same. But a
+        // Docker that uses the containerd image store has the digest of an index as its id.
         self.write_record(record_file, &ImageRecord { digest: id, ..record })
             .map_err(|cause| ImageError::from_cache_io(&name, &self.directory, cause))?;
         Ok(DockerLookup::Copied)

@@ -51,7 +51,8 @@ impl Default for UnpackLimits {
 }
 
 impl UnpackLimits {
-    /// Subtracts one entry of this size. `name` is for the error message.
+    /// Counts one entry of `size` bytes against these limits, which then hold what remains for
+    /// later entries. Fails if a limit is exceeded. `name` is for the error message.
     fn consume(&mut self, name: &str, size: u64) -> io::Result<()> {
         self.entries = self.entries.checked_sub(1).ok_or_else(|| too_many("entries"))?;
         self.bytes = self.bytes.checked_sub(size).ok_or_else(|| too_many("bytes"))?;
@@ -70,22 +71,23 @@ pub(super) fn unpack(
     remaining: &mut UnpackLimits,
 ) -> io::Result<()> {
     tree.next_layer();
-    let allowance = Cell::new(0);
+    // The archive owns the reader, so the loop below changes the reader's limit through this cell.
+    let read_allowance = Cell::new(0);
     let reader =
-        MeteredReader { content: decompressed(layer)?, position: 0, allowance: &allowance };
+        MeteredReader { content: decompressed(layer)?, position: 0, allowance: &read_allowance };
     let mut archive = Archive::new(reader);
     let mut entries = archive.entries()?;
 
     loop {
         // Limit how much may be read for the headers of the next entry.
-        allowance.set(MAX_HEADER_BYTES);
+        read_allowance.set(MAX_HEADER_BYTES);
         let Some(entry) = entries.next() else { return Ok(()) };
         let mut entry = entry?;
         let name = printable_path(&entry.path_bytes());
         remaining.consume(&name, entry.size())?;
 
-        // The size has passed the limits, so the content may be read too.
-        allowance.set(entry.size().saturating_add(MAX_HEADER_BYTES));
+        // The entry's size is within the limits, so allow its content to be read too.
+        read_allowance.set(entry.size().saturating_add(MAX_HEADER_BYTES));
         let with_name = |error: io::Error| io::Error::new(error.kind(), format!("{name}: {error}"));
         apply_entry(&mut entry, tree).map_err(with_name)?;
         // Skip unread content now, or it would count against the next entry's headers.
@@ -103,7 +105,8 @@ fn apply_entry(entry: &mut Entry<'_, impl Read>, tree: &mut TreeWriter) -> io::R
     if let Some(hidden_name) = name.strip_prefix(WHITEOUT_PREFIX) {
         return match hidden_name {
             b"" | b"." | b".." => Err(io::Error::other("it hides no name")),
-            // A storage driver has kept its own metadata under names that begin with `.wh..wh.`.
+            // A name with the prefix twice, such as `.wh..wh.plnk`, is no whiteout. It is metadata
+            // that Docker's storage driver left in the layer.
             _ if hidden_name.starts_with(WHITEOUT_PREFIX) => Ok(()),
             _ => tree.white_out(&path.with_file_name(OsStr::from_bytes(hidden_name))),
         };

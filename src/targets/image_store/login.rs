@@ -1,5 +1,9 @@
-//! Logs in to an image registry: answers its `WWW-Authenticate` challenge with a password or a
-//! token. The credentials are those of `docker login` or `podman login`, and are never printed.
+//! Logs in to an image registry.
+//!
+//! A registry that wants a login answers with a challenge: a `WWW-Authenticate` header that asks
+//! for a password or for a token. A token comes from a token service, whose URL the challenge names
+//! as its `realm`. The credentials are those of `docker login` or `podman login`, and are never
+//! printed.
 
 use super::{
     ImageError,
@@ -68,7 +72,9 @@ impl AuthChallenge {
 pub(super) struct RegistryLogin {
     /// Whether the user's files were already searched for a credential.
     has_searched_for_credential: bool,
+    /// The user's credential. It is `None` before the search, and if the search found none.
     credential: Option<DockerCredential>,
+    /// The value of the `Authorization` header that answers the latest challenge.
     authorization: Option<String>,
 }
 
@@ -83,8 +89,8 @@ impl RegistryLogin {
         self.credential.is_some()
     }
 
-    /// Obtains the `Authorization` header that `challenge` asks for. The user's credential is
-    /// looked up only now, because most images need none.
+    /// Obtains the `Authorization` header that `challenge` asks for, and keeps it for later
+    /// requests. The user's credential is looked up only now, because most images need none.
     pub(super) fn answer_challenge(
         &mut self,
         connection: &RegistryConnection,
@@ -176,6 +182,8 @@ impl RegistryLogin {
     }
 }
 
+/// Whether `url` has the scheme, host and port of `origin`. A common prefix is not enough:
+/// `https://auth.example.org/token` does not have the origin `https://auth.example`.
 fn has_origin(url: &str, origin: &str) -> bool {
     url.strip_prefix(origin).is_some_and(|path| path.starts_with(['/', '?']))
 }
@@ -199,7 +207,7 @@ fn read_token(
     connection: &RegistryConnection,
     mut response: Response<Body>,
 ) -> Result<String, ImageError> {
-    // Some services send both fields.
+    // A service sends the token under either name, and some send both.
     #[derive(Default, Deserialize)]
     struct TokenBody {
         token: Option<String>,

@@ -14,7 +14,7 @@ pub(super) const ACCEPTED_MEDIA_TYPES: &str = "application/vnd.oci.image.index.v
                                    application/vnd.oci.image.manifest.v1+json, \
                                    application/vnd.docker.distribution.manifest.v2+json";
 
-/// An OCI descriptor: a pointer to a blob or a manifest.
+/// An OCI descriptor: a pointer to a manifest or to a blob, which is a configuration or a layer.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Descriptor {
     #[serde(rename = "mediaType", default)]
@@ -91,7 +91,7 @@ impl ManifestOrIndex {
 /// Whether a configuration of this media type belongs to a container image, and not to another
 /// artifact such as a Helm chart.
 fn is_image_config(media_type: &str) -> bool {
-    // In 2016, Docker wrote `application/octet-stream`.
+    // Images that Docker pushed in 2016 have the generic type `application/octet-stream`.
     matches!(media_type, "" | "application/octet-stream") || media_type.contains("image")
 }
 
@@ -120,11 +120,16 @@ impl Platform {
     }
 
     /// Returns by how many variants `image` is older than this platform, or `None` if it does not
-    /// run here. An ARM processor runs images that were built for older ones.
+    /// run here.
+    ///
+    /// An ARM processor runs images that were built for older ones. On `arm/v7`, the result is 0
+    /// for `arm/v7`, 1 for `arm/v6`, and `None` for `arm/v8`.
     fn variant_distance(&self, image: &Self) -> Option<u32> {
         if self.os != image.os || self.architecture != image.architecture {
             return None;
         }
+        // A machine without a variant, such as `amd64`, counts as `v1`. An image without one counts
+        // as an exact match.
         let own_variant = self.variant_number().unwrap_or(1);
         let image_variant = image.variant_number().unwrap_or(own_variant);
         own_variant.checked_sub(image_variant)
@@ -173,7 +178,8 @@ fn platform_names(images: &[Descriptor]) -> Vec<String> {
     images
         .iter()
         .filter_map(|image| image.platform.as_ref())
-        // An index lists attestations beside the images, under the platform `unknown`.
+        // An index also lists attestations, which describe how an image was built and cannot run.
+        // They have the platform `unknown/unknown`.
         .filter(|platform| platform.os != "unknown")
         .map(ToString::to_string)
         .collect()

@@ -62,6 +62,7 @@ pub(super) fn pull(
     let registry = Registry::new(registries, reference, RegistryLogin::default())?;
     let digest_or_tag = reference.digest_or_tag();
     let is_tag = reference.digest.is_none();
+    // If the tag does not exist, the error names similar tags that do.
     let suggest_tags =
         |error| if is_tag { registry.with_similar_tags(error, &digest_or_tag) } else { error };
 
@@ -71,8 +72,9 @@ pub(super) fn pull(
         return Ok(previous.clone());
     }
 
+    // The registry sends either an index, or the manifest itself if there is only one platform.
     let top_level = registry.manifest(&digest_or_tag).map_err(suggest_tags)?;
-    let digest = top_level.digest.clone();
+    let top_level_digest = top_level.digest.clone();
     let selected = follow_indexes(&registry, reference, top_level)?;
     let ManifestOrIndex::Image(manifest) = parse_document(reference, &selected)? else {
         let reason = format!("its indexes are nested more than {MAX_INDEX_DEPTH} levels deep");
@@ -83,7 +85,7 @@ pub(super) fn pull(
         .map_err(|cause| ImageError::from_cache_io(reference, blobs.cache, cause))?;
 
     download_blobs(blobs, &registry, reference, &manifest, progress)?;
-    Ok(PulledDigests { digest, manifest: selected.digest })
+    Ok(PulledDigests { digest: top_level_digest, manifest: selected.digest })
 }
 
 /// Follows indexes to the manifest for this machine. The result is still an index if they are
@@ -146,7 +148,7 @@ fn download_blob(
 ) -> Result<(), ImageError> {
     match blobs.fetch(blob, Download::new(registry, blob), on_bytes) {
         Ok(()) => Ok(()),
-        // `Download` wraps its `ImageError` in an I/O error.
+        // `Download` is a reader, so it can return an `ImageError` only inside an I/O error.
         Err(BlobError::Read(error)) => match error.downcast::<ImageError>() {
             Ok(image_error) => Err(image_error),
             Err(io_error) => Err(registry.connection.io_error(&io_error)),

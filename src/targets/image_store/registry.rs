@@ -1,5 +1,8 @@
 //! A client for one repository of an image registry. It requests manifests, blobs and tags, logs in
 //! when the registry asks for that, and follows redirects. It stores nothing.
+//!
+//! A manifest lists the blobs of one image: its configuration and its layers. An index lists the
+//! manifests of the same image for several platforms.
 
 use super::{
     ImageError,
@@ -63,8 +66,8 @@ impl Registry {
         })
     }
 
-    /// Returns the digest that a tag points to now. It sends a `HEAD` request, which Docker Hub
-    /// does not count as a pull.
+    /// Returns the digest that `digest_or_tag` points to now. It sends a `HEAD` request, which
+    /// Docker Hub does not count as a pull.
     pub(super) fn digest(&self, digest_or_tag: &str) -> Result<Digest, ImageError> {
         let path = format!("manifests/{digest_or_tag}");
         let response =
@@ -102,8 +105,8 @@ impl Registry {
     pub(super) fn blob(&self, digest: &Digest, offset: u64) -> Result<BlobResponse, ImageError> {
         let method = if offset == 0 { Method::Get } else { Method::GetFrom(offset) };
         let response = self.request(method, &format!("blobs/{digest}"), "*/*")?;
-        let offset = if response.status() == StatusCode::PARTIAL_CONTENT { offset } else { 0 };
-        Ok(BlobResponse { body: response.into_body(), offset })
+        let body_offset = if response.status() == StatusCode::PARTIAL_CONTENT { offset } else { 0 };
+        Ok(BlobResponse { body: response.into_body(), offset: body_offset })
     }
 
     /// Adds the tags that are similar to `tag` to an error that says that there is no such image.
@@ -111,7 +114,7 @@ impl Registry {
     pub(super) fn with_similar_tags(&self, error: ImageError, tag: &str) -> ImageError {
         let ImageError::Unknown { host, reference, .. } = error else { return error };
         let mut tags = self.list_tags().unwrap_or_default();
-        tags.retain(|tag| is_tag(tag));
+        tags.retain(|listed| is_tag(listed));
         ImageError::Unknown { host, reference, near: similar_tags(tag, tags) }
     }
 
@@ -171,8 +174,11 @@ impl Registry {
         let FinalResponse { response, url: final_url } =
             follow_redirects(&self.connection, method, url, accept, authorization_for)?;
 
-        let is_other_host = !final_url.starts_with(&format!("{}/", self.endpoint.origin));
-        if response.status() == StatusCode::FORBIDDEN && is_other_host {
+        // A registry may redirect a download to a storage service. A 403 from there points to a
+        // firewall or a proxy, and must not be reported as a problem with the user's login.
+        let was_redirected_to_other_host =
+            !final_url.starts_with(&format!("{}/", self.endpoint.origin));
+        if response.status() == StatusCode::FORBIDDEN && was_redirected_to_other_host {
             let registry = &self.connection.host;
             // Only the host is shown, because the rest of the URL may contain a signature. It is
             // the third part of `scheme://host/path`.

@@ -23,7 +23,7 @@ use std::{
 };
 use tar::{Archive, EntryType};
 
-/// An entry of the archive's `manifest.json`. Its paths name files of the archive.
+/// One saved image, as the archive's `manifest.json` lists it. Its paths name files of the archive.
 ///
 /// The name of this type appears in the error message for a malformed entry, so renaming it would
 /// change that message.
@@ -74,6 +74,7 @@ impl Store {
             }
         }
 
+        // An image for another platform is an error only if nothing else could be loaded.
         if !names.is_empty() {
             return Ok(names);
         }
@@ -101,6 +102,8 @@ impl Store {
             let name = CheckedImageRef::parse(tag)?.to_string();
             let record = ImageRecord {
                 reference: name.clone(),
+                // No registry has given a digest, so use Docker's image id: the digest of the
+                // configuration.
                 digest: Digest::from_content(config),
                 manifest: manifest_digest.clone(),
                 is_saved: true,
@@ -151,9 +154,11 @@ fn store_files(blobs: &Blobs<'_>, archive: impl Read) -> io::Result<ArchiveFiles
         }
     }
 
-    // Read to the end, or `docker save` fails with a broken pipe.
+    // The archive may be piped from a running `docker save`, which fails with a broken pipe unless
+    // its output is read to the end.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
 
+    // Links are resolved last, because a link may come before its target in the archive.
     for (path, target) in links {
         if let Some(blob) = files.get(&target).cloned() {
             files.insert(path, blob);
@@ -197,6 +202,7 @@ fn build_manifest(files: &ArchiveFiles, image: &Saved) -> io::Result<String> {
     Ok(json!({ "config": config, "layers": layers }).to_string())
 }
 
+/// Returns the entry by which a manifest points to this file of the archive.
 fn descriptor(files: &ArchiveFiles, path: &Path) -> io::Result<Value> {
     let blob = find_blob(files, path)?;
     Ok(json!({ "digest": blob.digest, "size": blob.size }))

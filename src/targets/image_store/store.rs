@@ -1,11 +1,12 @@
-//! The cache of container images. It looks a reference up, pulls the image if the pull policy asks
-//! for that, unpacks it, and hands it out.
+//! The cache of container images. It looks up a reference, which is an image name such as
+//! `redis:7`, pulls the image if the pull policy asks for that, unpacks it, and hands it out.
 //!
 //! The cache's directory has these folders:
 //!
-//! * `references`: a JSON record for each image name, which points to a manifest.
+//! * `references`: a JSON record for each image name. It points to the image's manifest, which
+//!   lists the configuration and the layers.
 //! * `blobs`: manifests, configurations and layers, by digest.
-//! * `trees`: the unpacked images.
+//! * `trees`: the unpacked images. A tree is the root file system of one image.
 //! * `partial`: files and trees that are being written or removed.
 //! * `locks`: a lock file for each blob and each tree.
 
@@ -67,8 +68,9 @@ pub struct Image {
     pub owners: bool,
     /// Why the check for a newer image was not made, if the pull policy asked for one.
     pub unchecked: Option<String>,
-    /// The directories whose mode or owner was changed in the tree so that it can be removed, with
-    /// the original values that a container must restore.
+    /// The original mode, uid and gid of some directories, which a container must restore. In
+    /// `tree`, these directories were made writable for the current user, or `rm -r` could not
+    /// remove the cache.
     pub(crate) directories: Directories,
     /// Keeps other processes from removing the image.
     _used: Arc<lock::Lock>,
@@ -148,6 +150,7 @@ impl Store {
     ) -> Result<Image, ImageError> {
         let reference = CheckedImageRef::parse(reference)?;
         let cache_error = |cause| ImageError::from_cache_io(&reference, &self.directory, cause);
+        // This comes first, because it does nothing while the cache is locked.
         self.remove_leftovers().map_err(cache_error)?;
         let _cache_lock = lock::shared(&self.lock_file()).map_err(cache_error)?;
 
@@ -177,7 +180,9 @@ impl Store {
         let wants_newest = policy == Pull::Always && reference.digest.is_none();
 
         let resolved = match (cached, reason_not_to_pull(policy, registries)) {
+            // The cached image is good enough.
             (Some(record), _) if !wants_newest => ResolvedImage { record, unchecked_reason: None },
+            // The policy asks for the newest image, but no registry may be asked for it.
             (Some(record), Some(reason)) => {
                 ResolvedImage { record, unchecked_reason: Some(reason.to_owned()) }
             }
@@ -223,7 +228,10 @@ impl Store {
         Ok(ResolvedImage { record, unchecked_reason: None })
     }
 
-    /// Unpacks an image, unless that was done before. `None` if a layer in the cache was damaged.
+    /// Unpacks an image, unless that was done before.
+    ///
+    /// Returns `None` if a layer in the cache was damaged. That layer has then been removed, so
+    /// that the next attempt pulls it again.
     fn unpack(
         &self,
         reference: &CheckedImageRef,
@@ -290,7 +298,8 @@ impl Store {
         let Some(_lock) = lock::try_exclusive(&self.lock_file())? else { return Ok(()) };
         for folder in ["locks", "partial"] {
             for entry in fs::read_dir(self.directory.join(folder))?.flatten() {
-                // Files that belong to users of another user namespace are left to a run there.
+                // This fails for files that were unpacked in another user namespace and belong to
+                // its users. A later run in that namespace removes them.
                 let _ = remove_all(&entry.path());
             }
         }
@@ -364,7 +373,8 @@ fn fall_back_to_cached(
         Some(record) if error.is_outage() => {
             Ok(ResolvedImage { record, unchecked_reason: Some(error.to_string()) })
         }
-        // The image may have been built on this machine, so that no registry has it.
+        // An image from Docker or an archive may have been built on this machine. It is then normal
+        // that no registry has it.
         Some(record) if record.is_saved => Ok(ResolvedImage { record, unchecked_reason: None }),
         _ => Err(error),
     }

@@ -1,5 +1,6 @@
 //! Writes the files of an image into a folder as if that were the root of the file system: the
-//! image's links lead to paths in the image, never outside.
+//! image's links lead to paths in the image, never outside. That folder with its content is called
+//! the tree.
 //!
 //! The kernel resolves every path beneath the folder (`openat2` with `RESOLVE_IN_ROOT`), so this
 //! needs no privileges. `layer.rs` reads the archives of the layers, and calls [`TreeWriter`] for
@@ -35,7 +36,8 @@ use std::{
 /// The limit for nested folders. It is more than any image has, and low enough that a tree can
 /// always be removed.
 const MAX_DEPTH: u32 = 200;
-/// The limit for the folders and links that are followed on the way to a missing folder.
+/// The limit for the recursion that creates the missing folders of a path. Each missing parent and
+/// each link on the way is one step.
 const MAX_PATH_STEPS: u32 = 2 * MAX_DEPTH;
 
 const FOLDER_FLAGS: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_CLOEXEC);
@@ -57,7 +59,8 @@ pub(super) struct Attributes {
     pub(super) modified: u64,
 }
 
-/// The attributes of a folder that has no entry of its own in any layer.
+/// The attributes of a folder that has no entry of its own in any layer, such as `etc` if a layer
+/// lists only `etc/hosts`.
 const IMPLIED_FOLDER: Attributes = Attributes { mode: 0o755, uid: 0, gid: 0, modified: 0 };
 
 /// Writes the root file system of an image, layer by layer.
@@ -137,7 +140,7 @@ impl TreeWriter {
             self.open_or_replace_with_folder(&location)?
         };
 
-        self.set_owner(&folder, OsStr::new(""), attributes, EMPTY_PATH)?;
+        self.set_owner_of_open_file(&folder, attributes)?;
         if let Some(pending) = self.folders.get_mut(&fstat(&folder)?.st_ino) {
             pending.mode = attributes.mode;
             pending.modified = attributes.modified;
@@ -161,7 +164,7 @@ impl TreeWriter {
         let length = io::copy(content, &mut file)?;
 
         // A change of the owner clears the setuid and setgid bits, so the mode is set afterwards.
-        self.set_owner(&file, OsStr::new(""), attributes, EMPTY_PATH)?;
+        self.set_owner_of_open_file(&file, attributes)?;
         set_mode_and_time(&file, attributes.mode, attributes.modified)?;
         Ok(length)
     }
@@ -188,6 +191,7 @@ impl TreeWriter {
         let target_folder = self.open_folder(target_parent)?;
         let EntryLocation { folder, folder_inode, name } = self.claim(path)?;
 
+        // If an archive links `bin/sh` to `bin/sh`, removing the old entry would remove the target.
         let links_to_itself =
             fstat(&target_folder)?.st_ino == folder_inode && target_name == name.as_os_str();
         if links_to_itself {
@@ -232,6 +236,7 @@ impl TreeWriter {
             }
             match open_subfolder(folder, &entry.name) {
                 Ok(subfolder) => self.finish_folder(&subfolder)?,
+                // The entry had no reported type, and turns out to be a file or a link.
                 Err(Errno::ENOTDIR | Errno::ELOOP) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -243,21 +248,23 @@ impl TreeWriter {
         Ok(())
     }
 
-    /// Marks `path` as an entry of the current layer, and creates the folders that lead to it.
+    /// Creates the folders that lead to `path`, marks it as an entry of the current layer, and
+    /// returns where to write it.
     fn claim(&mut self, path: &Path) -> io::Result<EntryLocation> {
         let (parent, name) = split_path(path).ok_or(Errno::EISDIR)?;
-        let folder = self.open_or_create_folders(parent, 0)?;
+        let folder = self.open_or_create_folders(parent, /* steps */ 0)?;
         self.claim_in(folder, name)
     }
 
-    /// Marks a name in an open folder as an entry of the current layer.
+    /// Marks a name in an open folder as an entry of the current layer, so that the layer's own
+    /// whiteouts do not remove it.
     fn claim_in(&mut self, folder: OwnedFd, name: &OsStr) -> io::Result<EntryLocation> {
         let folder_inode = fstat(&folder)?.st_ino;
         self.in_current_layer.insert((folder_inode, name.to_owned()));
         Ok(EntryLocation { folder, folder_inode, name: name.to_owned() })
     }
 
-    /// Claims `path` for the current layer, and removes any existing entry there.
+    /// Like [`Self::claim`], but also removes any existing entry at `path`.
     fn claim_and_clear(&mut self, path: &Path) -> io::Result<EntryLocation> {
         let location = self.claim(path)?;
         remove_entry(&location.folder, &location.name)?;
@@ -279,13 +286,15 @@ impl TreeWriter {
         let (parent, name) = split_path(path).ok_or(Errno::ENOENT)?;
         let parent_folder = self.open_or_create_folders(parent, steps + 1)?;
         if let Ok(target) = readlinkat(&parent_folder, name) {
-            // This is a link to a folder that does not exist yet: `/var/run`, before `/run`.
+            // The name is a link to a missing folder, so create that folder. For example, a layer
+            // writes `/var/run/app.pid`, where `/var/run` links to `/run`, which does not exist
+            // yet.
             return self.open_or_create_folders(&parent.join(PathBuf::from(target)), steps + 1);
         }
 
         let location = self.claim_in(parent_folder, name)?;
         let folder = self.create_folder(&location)?;
-        self.set_owner(&folder, OsStr::new(""), IMPLIED_FOLDER, EMPTY_PATH)?;
+        self.set_owner_of_open_file(&folder, IMPLIED_FOLDER)?;
         Ok(folder)
     }
 
@@ -341,14 +350,23 @@ impl TreeWriter {
             return Ok(());
         }
         match unlinkat(folder, name, UnlinkatFlags::RemoveDir) {
-            // The current layer has written something into the folder.
+            // The folder comes from a lower layer, but must stay for what the current layer has
+            // written into it.
             Err(Errno::ENOTEMPTY) => Ok(()),
             result => result,
         }
     }
 
-    /// Sets the owner of the entry `name` in `folder`. With an empty name and [`EMPTY_PATH`], it
-    /// sets the owner of the open file or folder itself.
+    /// Like [`Self::set_owner`], for a file or folder that is open.
+    fn set_owner_of_open_file(
+        &mut self,
+        file: impl AsFd,
+        attributes: Attributes,
+    ) -> io::Result<()> {
+        self.set_owner(file, OsStr::new(""), attributes, EMPTY_PATH)
+    }
+
+    /// Sets the owner of the entry `name` in `folder`.
     ///
     /// If the change is not allowed, that is recorded in `has_all_owners` and is no error.
     fn set_owner(
@@ -403,7 +421,8 @@ pub(super) fn open_beneath(root: impl AsFd, path: &Path, flags: OFlag) -> nix::R
         .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     loop {
         match openat2(&root, path, how) {
-            // `EAGAIN`: something on this machine was renamed while the kernel resolved a `..`.
+            // Try again. The kernel gives `EAGAIN` if any file on this machine was renamed while it
+            // resolved a `..`, because it then cannot be sure that the path stayed beneath `root`.
             Err(Errno::EAGAIN | Errno::EINTR) => {}
             result => return result,
         }
@@ -426,7 +445,8 @@ fn remove_entry(folder: &OwnedFd, name: &OsStr) -> nix::Result<()> {
         Err(error) => return Err(error),
     }
 
-    // If the mode cannot be changed, the following calls fail too, and report the error.
+    // The entry is a folder, which must be writable to be emptied. If its mode cannot be changed,
+    // the following calls fail too, and report the error.
     let _ = fchmodat(folder, name, Mode::S_IRWXU, FchmodatFlags::FollowSymlink);
     let subfolder = open_subfolder(folder, name)?;
     for entry in list_folder(duplicate(&subfolder)?)? {

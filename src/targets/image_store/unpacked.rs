@@ -1,6 +1,8 @@
-//! The unpacked images in the cache. An image is unpacked once for each mapping of user ids,
-//! because the owners of its files depend on that. It is written to a temporary folder and renamed
-//! at the end, so it is either complete or absent. Its files are called its tree.
+//! The unpacked images in the cache. The files of an unpacked image are called its tree.
+//!
+//! An image is unpacked once for each mapping of user ids, because the owners of its files depend
+//! on that: the image's uid 999 is another user of this machine in each user namespace. It is
+//! written to a temporary folder and renamed at the end, so it is either complete or absent.
 
 use super::{
     blobs::Blobs,
@@ -38,10 +40,12 @@ pub(super) struct UnpackedMetadata {
     pub(super) owners: bool,
     /// The size of the entries of all layers.
     pub(super) bytes: u64,
-    /// The directories that have another owner or mode in the image than in the tree.
+    /// The original mode, uid and gid of the directories that were changed in the tree so that the
+    /// current user can remove it.
     #[serde(default)]
     pub(super) directories: Directories,
-    /// The fingerprint of the tree when it was written. Earlier versions of this tool wrote none.
+    /// A hash of the paths, modes, owners, sizes and times in the tree when it was written. Earlier
+    /// versions of this tool wrote none.
     #[serde(default)]
     fingerprint: Option<Digest>,
 }
@@ -76,15 +80,16 @@ impl UnpackedImage {
         let _lock = lock::exclusive(&blobs.cache.join("locks").join(&name))?;
 
         if unpacked.directory.exists() {
-            // A tree in use stays even if it has changed: another run has accepted it, and would
-            // lose its files.
+            // A changed tree is normally unpacked again. But if another run is using it, it must
+            // stay, or that run would lose its files.
             if unpacked.is_unchanged() || unpacked.is_in_use()? {
                 return Ok(unpacked);
             }
             tracing::warn!(tree = name, "an unpacked image was changed, and is unpacked again");
             unpacked.remove(blobs.cache)?;
         }
-        if !blobs.verify_or_remove(&manifest.layers)? {
+        let are_layers_intact = blobs.verify_or_remove(&manifest.layers)?;
+        if !are_layers_intact {
             return Err(UnpackError::Damaged);
         }
 
@@ -99,8 +104,8 @@ impl UnpackedImage {
         Ok(unpacked)
     }
 
-    /// Whether the tree still has its fingerprint. A cache that was restored from an archive may
-    /// have lost owners and files.
+    /// Whether the tree is still as it was written, judged by its fingerprint. A cache that was
+    /// restored from an archive may have lost owners and files.
     fn is_unchanged(&self) -> bool {
         let Ok(UnpackedMetadata { fingerprint: Some(expected), .. }) = self.metadata() else {
             return false;
@@ -145,7 +150,8 @@ impl UnpackedImage {
         // The tree is moved away first, so that a partly removed one never passes for complete.
         let trash = TempDir::new_in(cache.join("partial"))?.keep();
         fs::rename(&self.directory, &trash)?;
-        // Files that belong to users of another user namespace are left to a run there.
+        // This fails for files that were unpacked in another user namespace and belong to its
+        // users. A later run in that namespace removes them.
         let _ = remove_all(&trash);
         Ok(())
     }
@@ -174,11 +180,13 @@ fn unpack_layers(
     }
 
     let has_all_owners = tree.finish()?;
-    let directories = make_removable(root)?;
+    // This changes modes and owners, so the fingerprint is taken after it.
+    let original_directories = make_removable(root)?;
+    let unpacked_bytes = UnpackLimits::default().bytes - remaining_limits.bytes;
     Ok(UnpackedMetadata {
         owners: has_all_owners,
-        bytes: UnpackLimits::default().bytes - remaining_limits.bytes,
-        directories,
+        bytes: unpacked_bytes,
+        directories: original_directories,
         fingerprint: Some(fingerprint(root)?),
     })
 }

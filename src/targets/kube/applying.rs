@@ -46,7 +46,8 @@ impl ClusterScenario {
         self.declare_names(objects);
         self.create_default_namespace(objects, &mut applied).await?;
 
-        // Probe the cluster first, because the manifests' own policies would get in the way.
+        // Both checks may start helper pods. They come before the objects are applied, because the
+        // manifests' own policies would get in the way of those pods.
         let (unenforced, images_checked) =
             join(self.find_unenforced(objects), self.check_images(objects, &mut applied)).await;
         images_checked?;
@@ -58,8 +59,9 @@ impl ClusterScenario {
         self.apply_in_order(objects, &mut applied).await?;
         self.wait_for_operator_workloads(objects).await?;
 
-        let mut unique_remarks = BTreeSet::new();
-        applied.remarks.retain(|remark| unique_remarks.insert(remark.clone()));
+        // Keep only the first of equal remarks.
+        let mut seen_remarks = BTreeSet::new();
+        applied.remarks.retain(|remark| seen_remarks.insert(remark.clone()));
         Ok(applied)
     }
 
@@ -75,8 +77,8 @@ impl ClusterScenario {
             } else {
                 continue;
             };
-            let field = format!("{} at {}, which {problem}", object.key(), object.place);
-            return Err(unsupported_in_namespace(field, existing_namespace));
+            let unsupported_part = format!("{} at {}, which {problem}", object.key(), object.place);
+            return Err(unsupported_in_namespace(unsupported_part, existing_namespace));
         }
 
         let mut namespaces = self.state().namespaces.clone();
@@ -89,8 +91,8 @@ impl ClusterScenario {
         }
         if namespaces.len() > 1 {
             let names = namespaces.into_iter().collect::<Vec<_>>().join(", ");
-            let field = format!("namespaces {names}");
-            return Err(unsupported_in_namespace(field, existing_namespace));
+            let unsupported_part = format!("namespaces {names}");
+            return Err(unsupported_in_namespace(unsupported_part, existing_namespace));
         }
         Ok(())
     }
@@ -101,7 +103,8 @@ impl ClusterScenario {
     }
 
     /// With `--namespace`, notes the events that exist before the first apply, so that they can be
-    /// ignored. Events outlive the objects that they are about.
+    /// ignored. Events outlive their objects, so an event about `redis-0` of the previous scenario
+    /// would otherwise count for this scenario's `redis-0`.
     async fn remember_earlier_events(&self) -> Result<(), TargetError> {
         let Some(namespace) = &self.cluster.info.lent else { return Ok(()) };
         let has_applied_before = !self.state().namespaces.is_empty();
@@ -131,18 +134,24 @@ impl ClusterScenario {
         applied: &mut Applied,
     ) -> Result<(), TargetError> {
         let is_used = objects.iter().any(|object| object.namespace() == "default");
-        if !is_used || self.namespace("default").is_some() {
+        if !is_used {
+            return Ok(());
+        }
+        let is_created_already = self.namespace("default").is_some();
+        if is_created_already {
             return Ok(());
         }
 
         let manifest =
             json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "default" } });
         let namespace = Object::made(manifest, Place::default());
-        self.apply_object(&namespace, &BTreeSet::new(), applied).await
+        let missing_images = BTreeSet::new();
+        self.apply_object(&namespace, &missing_images, applied).await
     }
 
     /// Returns an assumption for each object that the API server accepts but that the cluster may
-    /// not enforce.
+    /// not enforce, such as a NetworkPolicy on a cluster whose network plugin ignores it. The
+    /// cluster is tested once per run for each such kind.
     async fn find_unenforced(&self, objects: &[Object]) -> Vec<Assumption> {
         let checks = objects.iter().map(|object| self.assumption_if_unenforced(object));
         join_all(checks).await.into_iter().flatten().collect()
@@ -158,6 +167,8 @@ impl ClusterScenario {
         Some(ignored_object(object, reason))
     }
 
+    /// Makes the containers' images available on the cluster, as far as possible.
+    ///
     /// Records which containers cannot run because the cluster lacks their image, and which run a
     /// fixture: one of our example programs, in place of the image.
     async fn check_images(
@@ -202,7 +213,8 @@ impl ClusterScenario {
                 if let Some(program) = fixture {
                     applied.fixtures.push(Fixture { owner, program: program.to_owned() });
                 }
-                self.cluster.record_image_origin(image, fixture.is_some(), applied);
+                let is_fixture = fixture.is_some();
+                self.cluster.record_image_origin(image, is_fixture, applied);
             }
             Err(reason) if Programs::is_redis(image) => {
                 return Err(Unsupported { capability: Capability::Program(image.into()), reason });
@@ -303,8 +315,11 @@ impl ClusterScenario {
         Ok(())
     }
 
-    /// Handles an object whose kind the cluster does not serve in that version. The object is
-    /// refused if the cluster knows its API group, and skipped otherwise.
+    /// Handles an object whose kind the cluster does not serve in that version.
+    ///
+    /// If the cluster knows the API group, as for the removed `policy/v1beta1`, the manifest is
+    /// wrong and the object is refused. Otherwise the object needs an extension that this cluster
+    /// lacks, as a ServiceMonitor does, and is skipped.
     fn skip_or_refuse_unknown_kind(
         &self,
         object: &Object,
@@ -324,7 +339,8 @@ impl ClusterScenario {
     }
 
     /// Returns the JSON to send to the cluster: the object under this scenario's names, adapted to
-    /// the images that are available.
+    /// the images that are available. The changes that the user should know of are recorded in
+    /// `applied`.
     fn manifest_for_cluster(
         &self,
         object: &Object,
@@ -337,8 +353,8 @@ impl ClusterScenario {
 
         if let Some(workload) = Workload::of(object) {
             let programs = &self.cluster.programs;
-            let is_own_cluster = self.cluster.info.nodes.is_some();
-            if is_own_cluster {
+            let run_created_cluster = self.cluster.info.nodes.is_some();
+            if run_created_cluster {
                 use_imported_images(&mut manifest, &workload);
                 applied.assumed.extend(programs.replace_commands(object, &mut manifest));
             }
@@ -372,10 +388,11 @@ impl ClusterScenario {
         }
     }
 
-    /// Counts this scenario as a user of a cluster-scoped object.
+    /// Counts this scenario as a user of a cluster-scoped object. Fails if the object exists and
+    /// must not be overwritten.
     ///
-    /// Some kinds are not renamed, so several scenarios may use the same object. The last of them
-    /// deletes it.
+    /// Some kinds, such as CustomResourceDefinition, keep their names from the manifests, so
+    /// several scenarios may use the same object. The last of them deletes it.
     async fn share_cluster_object(
         &self,
         object: &Object,
@@ -393,8 +410,10 @@ impl ClusterScenario {
         Ok(())
     }
 
-    /// Fails if the cluster has an object of this name that this scenario must not overwrite. That
-    /// can only happen with cluster-scoped objects, or with `--namespace`.
+    /// Fails if the cluster has an object of this name that this scenario must not overwrite. If
+    /// the object is shared with another scenario that is deleting it, this waits until it is gone.
+    ///
+    /// `namespace` is empty for a cluster-scoped object.
     async fn check_ours_or_new(
         &self,
         object: &Object,
@@ -402,7 +421,9 @@ impl ClusterScenario {
         namespace: &str,
         name: &str,
     ) -> Result<(), TargetError> {
-        if kind.namespaced && self.cluster.info.lent.is_none() {
+        // A namespace that this scenario has created holds no objects of others.
+        let is_in_own_namespace = kind.namespaced && self.cluster.info.lent.is_none();
+        if is_in_own_namespace {
             return Ok(());
         }
 
@@ -495,7 +516,8 @@ fn ignored_object(object: &Object, reason: impl std::fmt::Display) -> Assumption
     )
 }
 
-/// Gives the images that Compose has built the names that they have in Docker.
+/// Replaces the placeholder for an image that Compose builds, such as `compose-build:shop.web`,
+/// with the name that the image has in Docker, such as `shop-web`.
 fn name_built_images(manifest: &mut Value, workload: &Workload<'_>, programs: &Programs) {
     for container in workload.containers() {
         if let Some(built) = built_image(json::text(container.json, "/image"), programs)
@@ -510,7 +532,8 @@ fn name_built_images(manifest: &mut Value, workload: &Workload<'_>, programs: &P
 /// default for `latest` and for no tag, it would ask a registry instead.
 fn use_imported_images(manifest: &mut Value, workload: &Workload<'_>) {
     for container in workload.containers() {
-        // The API server must still see a misspelt policy.
+        // Any other value stays. If it is misspelt, such as `always`, the API server must see it in
+        // order to refuse it.
         let may_pull = matches!(json::text(container.json, "/imagePullPolicy"), "" | "Always");
         if may_pull && let Some(container) = manifest.pointer_mut(&container.pointer) {
             container["imagePullPolicy"] = "IfNotPresent".into();
@@ -528,13 +551,15 @@ fn disable_missing_images(
         .containers()
         .partition(|container| missing_images.contains(json::text(container.json, "/image")));
 
-    let no_main_container_can_run = with_image.iter().all(|container| container.init);
+    // If at most its init containers have an image, the workload gets no pods at all.
+    let only_init_containers_can_run = with_image.iter().all(|container| container.init);
     let is_scalable = matches!(workload.object.kind(), "Deployment" | "StatefulSet" | "ReplicaSet");
-    if no_main_container_can_run && is_scalable {
+    if only_init_containers_can_run && is_scalable {
         manifest["spec"]["replicas"] = 0.into();
     }
 
-    // A kubelet that retries a pull does little else in the meantime.
+    // Forbid the pull. It would fail again and again, and a kubelet that retries a pull does little
+    // else in the meantime.
     for container in without_image {
         if let Some(container) = manifest.pointer_mut(&container.pointer) {
             container["imagePullPolicy"] = "Never".into();
@@ -542,11 +567,15 @@ fn disable_missing_images(
     }
 }
 
-/// Returns the error that the API server would give for a name that is not valid in a URL path (RFC
-/// 3986, `pchar`). Such a request cannot be sent at all.
+/// Returns the error that the API server would give for a name such as `redis cache`, which is not
+/// valid in a URL path (RFC 3986, `pchar`).
+///
+/// The name is part of the request's URL, so the request cannot be sent at all. The error therefore
+/// comes from our own validation of the object.
 fn invalid_name_error(object: &Object) -> Option<TargetError> {
-    let is_pchar = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@".contains(&byte);
-    if object.name().bytes().all(is_pchar) {
+    let is_valid_in_path =
+        |byte: u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@".contains(&byte);
+    if object.name().bytes().all(is_valid_in_path) {
         return None;
     }
 

@@ -54,14 +54,18 @@ type UserCount = Arc<tokio::sync::Mutex<usize>>;
 /// The cached availability of one image.
 type ImageCheck = Arc<OnceCell<ImageAvailability>>;
 
-/// Whether the cluster can run an image. `Ok` holds the name of our fixture if one runs in the
-/// image's place, and `Err` holds the reason why the image is unavailable.
+/// Whether the cluster can run an image.
+///
+/// * `Ok(None)`: it can.
+/// * `Ok(Some(name))`: it runs our example program of this name, a fixture, in the image's place.
+/// * `Err(reason)`: the image is unavailable.
 pub(super) type ImageAvailability = Result<Option<&'static str>, String>;
 
 /// The result of testing whether the cluster enforces something, such as network policies.
 ///
-/// The inner error describes what happened instead. The outer error says why the test gave no
-/// answer.
+/// * `Ok(Ok(()))`: the cluster enforces it.
+/// * `Ok(Err(observation))`: the cluster does not, and the text says what happened instead.
+/// * `Err(reason)`: the test gave no answer.
 pub(super) type EnforcementCheck = Result<Result<(), String>, String>;
 
 /// Provides a run with a cluster, and releases the cluster afterwards.
@@ -75,8 +79,9 @@ pub trait Source: Send + Sync {
 
     /// Imports an image into every node that lacks it.
     ///
-    /// The image is built from `stand_in` if that is given. Otherwise it comes from this machine's
-    /// Docker, which pulls it if necessary. The inner error says why Docker cannot get it.
+    /// If `stand_in` is given, the nodes get that under the name `image`. Otherwise the image comes
+    /// from this machine's Docker, which pulls it if necessary. The inner error says why Docker
+    /// cannot get it.
     ///
     /// # Errors
     /// The image is on this machine, but the cluster does not accept it.
@@ -86,7 +91,8 @@ pub trait Source: Send + Sync {
         stand_in: Option<Image>,
     ) -> anyhow::Result<Result<(), String>>;
 
-    /// Whether the image that was imported under this name was built by the `image` command.
+    /// Whether the image that was imported under this name is a stand-in, which the command
+    /// `redis-conformance image` has built.
     ///
     /// # Errors
     /// Docker does not answer.
@@ -142,13 +148,14 @@ pub struct Cluster {
     pub(super) kinds: Arc<ServedKinds>,
     /// The run's id, which is the value of [`RUN_LABEL`] on its objects.
     pub(super) run_id: String,
-    /// Whether a node is reserved for client pods.
+    /// Whether the cluster has an observer node, which is a node that is reserved for client pods.
     pub(super) has_observer: bool,
     /// The programs of this machine from which stand-ins are built.
     pub(super) programs: Programs,
     /// The images that were checked, by name and pull policy.
     pub(super) images: Mutex<BTreeMap<(String, String), ImageCheck>>,
-    /// The published images that were replaced by programs of this machine.
+    /// The well-known public images, such as `redis:7`, that were replaced by programs of this
+    /// machine.
     pub(super) stand_ins: Mutex<Vec<String>>,
     pub(super) journal: Arc<Journal>,
     /// The results of the probe pod, once it has run.
@@ -164,7 +171,7 @@ pub struct Cluster {
     pub(super) next_scenario_number: AtomicUsize,
     /// The users of each cluster-scoped object, by kind and name.
     user_counts: Mutex<BTreeMap<(String, String), UserCount>>,
-    /// The journal entry that says to delete the run's objects.
+    /// The id of the journal entry that says to delete the run's objects.
     cleanup_id: Debt,
     /// The namespaces whose deletion was requested.
     deleted_namespaces: Mutex<BTreeSet<String>>,
@@ -197,7 +204,8 @@ pub async fn reach(
     })?;
     let has_observer = has_observer_node(&kinds).await?;
 
-    // Record the cleanup before any object is created.
+    // Record the cleanup before any object is created. The journal "owes" it until
+    // `Cluster::forget` marks it as "healed".
     let cleanup_id = journal.owes(RepairAction::DeleteObjects {
         access: info.access.clone(),
         run: run_id.into(),
@@ -344,9 +352,10 @@ impl Cluster {
         ignore_if_gone(deleted)
             .map_err(|error| cluster_failure(format!("deleting namespace {namespace}"), error))?;
 
-        // The namespace controller starts after five seconds. If it then finds an object in use,
-        // such as a pod's claim, it waits eight more. Nothing in the namespace is needed any more
-        // and pods need not stop gracefully, so delete the pods and claims right away.
+        // The rest only saves time. Kubernetes begins to empty a deleted namespace after five
+        // seconds. If it then finds an object in use, such as a pod's claim, it waits eight more.
+        // Nothing in the namespace is needed any more and pods need not stop gracefully, so delete
+        // the pods and claims right away.
         if let Err(error) = self.delete_pods_and_claims(namespace).await {
             tracing::debug!(%error, namespace, "what is in it goes with the namespace");
         }
@@ -374,6 +383,7 @@ impl Cluster {
             Some(namespace) => namespace.release(&self.run_id).await,
             None => self.delete_namespace(&self.run_namespace_name()).await.map_err(Into::into),
         };
+        // The cluster-scoped objects are deleted even if the namespace could not be cleared.
         let cluster_cleared = delete_run_objects(&self.kinds, &self.run_id).await;
         namespace_cleared
             .and(cluster_cleared)
@@ -437,12 +447,14 @@ fn describe_remaining_namespace(namespace: &Value) -> String {
 pub(super) async fn delete_run_objects(kinds: &ServedKinds, run_id: &str) -> anyhow::Result<()> {
     let selector = ListParams::default().labels(&format!("{RUN_LABEL}={run_id}"));
 
-    let mut result = Ok(());
+    let mut first_failure = Ok(());
     for kind in kinds.cluster_scoped() {
         let deletion = delete_selected(kinds, kind, &selector);
         let condition = "what a run left on the cluster to be deleted";
         let deleted = match at_most(SWEEP_TIMEOUT, condition, deletion).await {
             Some(Ok(())) => Ok(()),
+            // The run has no objects of a kind that the user may not list, or that no longer
+            // exists.
             Some(Err(error)) if rules_out_our_objects(&error) => Ok(()),
             Some(Err(error)) => Err(anyhow::Error::from(error)),
             None => Err(anyhow::anyhow!(
@@ -452,9 +464,9 @@ pub(super) async fn delete_run_objects(kinds: &ServedKinds, run_id: &str) -> any
         };
 
         let doing = || format!("deleting each {} of run {run_id}", kind.resource.kind);
-        result = result.and(deleted.with_context(doing));
+        first_failure = first_failure.and(deleted.with_context(doing));
     }
-    result
+    first_failure
 }
 
 /// Deletes the selected objects of one cluster-scoped kind.
@@ -466,6 +478,7 @@ async fn delete_selected(
     let api = kind.api("");
     for object in api.list(selector).await?.items {
         let name = object.name_any();
+        // A CustomResourceDefinition stays until all resources of its kind are gone.
         if kind.resource.kind == CRD
             && let Some(custom_kind) = kind_defined_by(kinds, &name)
         {
@@ -484,10 +497,12 @@ fn kind_defined_by<'k>(kinds: &'k ServedKinds, definition_name: &str) -> Option<
 }
 
 /// Deletes all resources of a custom kind that the run installed, and removes their finalizers.
-/// Their operator is deleted too, so it would never remove them.
+///
+/// A finalizer blocks a deletion until the resource's operator removes it. But the operator is
+/// being deleted too, so it would never do that.
 async fn force_delete_custom_resources(kind: &ServedKind) -> kube::Result<()> {
-    // The first request for a custom resource starts its watch cache. Until that is ready, a list
-    // without a limit gets 429.
+    // The API server builds its cache for a custom kind at the first request. Until that is ready,
+    // it refuses a list without a limit (status 429). So set a limit that is never reached.
     let with_limit = ListParams::default().limit(u32::MAX);
     let remove_finalizers = Patch::Merge(json!({ "metadata": { "finalizers": null } }));
 

@@ -91,6 +91,8 @@ impl ClusterScenario {
 
     /// Performs a repair without marking it as done.
     async fn repair_one(&self, action: &RepairAction) -> Result<(), TargetError> {
+        // `repair` takes a future because the `clean` command connects only if a repair needs it.
+        // Here the cluster is connected already.
         let kinds_future = ready(Ok(Arc::clone(&self.cluster.kinds)));
         repair(action, kinds_future)
             .await
@@ -116,7 +118,11 @@ impl ClusterScenario {
 
     /// Powers the nodes off, after recording that they must be started again.
     pub(super) async fn power_off_nodes(&self, nodes: &[&str]) -> Result<(), TargetError> {
+        // This fails unless the scenario may disturb nodes.
         self.capability(Capability::NodeFaults).await?;
+
+        // Docker gives a starting container the lowest free address. If the nodes start in the
+        // order of their addresses, each gets its old one back.
         let in_start_order = self.nodes()?.sort_by_address(nodes).await?;
         self.record_repair(RepairAction::StartNodes { nodes: in_start_order.clone() })?;
 
@@ -126,10 +132,12 @@ impl ClusterScenario {
 
     /// Powers all nodes off and on again. Pods restart in place, from their volumes.
     ///
-    /// The clients' node is restarted too. Otherwise it would keep using the old addresses for as
-    /// long as its connection to the old API server appeared to be open.
+    /// The node that is reserved for client pods is restarted too. Otherwise it would not notice
+    /// that its connection to the API server is dead, and would keep using the addresses from
+    /// before the restart.
     pub(super) async fn restart_nodes(&self) -> Result<(), TargetError> {
-        // Check this first, because deleting the emptyDirs cannot be undone.
+        // Fail now if the scenario may not disturb nodes, because deleting the emptyDirs cannot be
+        // undone.
         self.capability(Capability::NodeFaults).await?;
         let nodes = self.all_nodes().await?;
         let names: Vec<&str> =
@@ -138,10 +146,12 @@ impl ClusterScenario {
 
         self.power_off_nodes(&names).await?;
         let powered_off_at = SystemTime::now();
-        // End the streams and watches that went through the stopped API server.
+        // End the streams and watches that went through the stopped API server. Streams end when
+        // the token `power_cut` is cancelled, and `take` leaves a fresh token for later streams.
         take(&mut self.state().power_cut).cancel();
         self.watches.stop_all();
 
+        // Powering off has recorded the repairs that start the nodes again.
         let restarts =
             self.pending_repairs(|action| matches!(action, RepairAction::StartNodes { .. }));
         for (_, action) in &restarts {
@@ -213,15 +223,18 @@ impl ClusterScenario {
                 self.check_exclusive_use(Capability::NodeFaults)?;
                 self.record_repair(RepairAction::Uncordon { node: key.name.clone() })
             }
-            "Node" if is_uncordon && !self.pending_repairs(uncordons(&key.name)).is_empty() => {
-                Ok(())
-            }
+            "Node" if is_uncordon && self.has_cordoned(&key.name) => Ok(()),
             _ => Err(not_owned_error(key)),
         }
     }
 
-    /// Records how to restore a storage class's default annotation, unless that is recorded
-    /// already.
+    /// Whether this scenario has cordoned the node and has yet to uncordon it.
+    fn has_cordoned(&self, node: &str) -> bool {
+        !self.pending_repairs(uncordons(node)).is_empty()
+    }
+
+    /// Records how to restore a storage class's default annotation. Only the first patch to a class
+    /// records this, because later ones no longer see the original value.
     async fn record_default_class(&self, key: &ObjectKey) -> Result<(), TargetError> {
         let is_recorded = !self.pending_repairs(restores_class(&key.name)).is_empty();
         if is_recorded {
@@ -240,7 +253,9 @@ impl ClusterScenario {
     /// Updates the pending repairs after a patch: a node that is schedulable again no longer needs
     /// to be uncordoned.
     pub(super) fn after_cluster_patch(&self, patched: &Value) -> Result<(), TargetError> {
-        if patched["kind"] != "Node" || patched["spec"]["unschedulable"] == true {
+        let is_schedulable_node =
+            patched["kind"] == "Node" && patched["spec"]["unschedulable"] != true;
+        if !is_schedulable_node {
             return Ok(());
         }
 
@@ -253,12 +268,12 @@ impl ClusterScenario {
     /// Performs all pending repairs, newest first. A failure does not stop the others, and the
     /// first error is returned.
     pub(super) async fn undo_all_faults(&self) -> Result<(), TargetError> {
-        let mut result = Ok(());
+        let mut first_failure = Ok(());
         for (id, action) in self.pending_repairs(|_| true).into_iter().rev() {
             let repaired = self.repair_one(&action).await.and_then(|()| self.mark_repaired(id));
-            result = result.and(repaired);
+            first_failure = first_failure.and(repaired);
         }
-        result
+        first_failure
     }
 }
 

@@ -48,12 +48,13 @@ const MAX_LISTED_OBJECTS: usize = 3;
 const WORKLOAD_KINDS: &[&str] =
     &["CronJob", "DaemonSet", "Deployment", "StatefulSet", "ReplicaSet", "Job", "Pod"];
 
-/// Pods need not stop gracefully, but the grace period must not be zero. The API server would then
-/// forget a pod whose containers still run, and these containers would interfere with the next
-/// scenario, which uses the same names.
+/// The grace period with which pods are deleted. They need not stop gracefully, but it must not be
+/// zero. The API server would then forget a pod whose containers still run, and these containers
+/// would interfere with the next scenario, which uses the same names.
 const GRACE_SECONDS: u32 = 1;
 
-/// How long deleted objects may take to disappear, including claims and on a busy machine.
+/// How long deleted objects may take to disappear. It leaves time for the deletion of
+/// PersistentVolumeClaims, and for a busy machine.
 const TERMINATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How long the API server may take for the few dozen requests of one deletion phase.
@@ -179,6 +180,8 @@ impl<'a> ExistingNamespace<'a> {
         let Some(lock) = config_maps.get_opt(LOCK_NAME).await.with_context(error_context)? else {
             return Ok(());
         };
+        // A run that found the namespace in use is released too, and must leave the other run's
+        // lock.
         if lock_owner(&lock) != Some(run_id) {
             return Ok(());
         }
@@ -195,7 +198,8 @@ impl<'a> ExistingNamespace<'a> {
     /// The API server refuses a request, or an object remains; the error then says what blocks it.
     /// Everything else is still deleted.
     pub(super) async fn delete_matching(&self, selector: &str) -> anyhow::Result<()> {
-        // Workloads go first, because a StatefulSet would recreate a claim that was just deleted.
+        // Workloads go first, because a StatefulSet would recreate a PersistentVolumeClaim that was
+        // just deleted.
         let workloads = self.delete_and_wait(selector, DeletionPhase::Workloads).await;
         let remainder = self.delete_and_wait(selector, DeletionPhase::Remainder).await;
         workloads.and(remainder)
@@ -215,6 +219,7 @@ impl<'a> ExistingNamespace<'a> {
             )),
         };
 
+        // Even after a failure, wait for the objects whose deletion was requested.
         let disappeared = self.wait_until_gone(&terminating).await;
         requested.and(disappeared)
     }
@@ -228,22 +233,24 @@ impl<'a> ExistingNamespace<'a> {
         phase: DeletionPhase,
         terminating: &mut Vec<Terminating<'a>>,
     ) -> anyhow::Result<()> {
-        let mut result = Ok(());
+        let mut first_failure = Ok(());
         for kind in self.kinds.namespaced() {
             if DeletionPhase::for_kind(kind) == phase {
                 let deleted = self.delete_each(kind, selector, terminating).await;
                 let error_context = || format!("deleting each {}", kind.resource.kind);
-                result = result.and(deleted.with_context(error_context));
+                first_failure = first_failure.and(deleted.with_context(error_context));
             }
         }
 
         if phase == DeletionPhase::Workloads {
             let deleted = self.delete_owned_pods(terminating).await;
-            result = result.and(deleted.context("ending pods"));
+            first_failure = first_failure.and(deleted.context("ending pods"));
         }
-        result
+        first_failure
     }
 
+    /// Requests the deletion of the objects of one kind that match `selector`, except the lock, and
+    /// adds them to `terminating`.
     async fn delete_each(
         &self,
         kind: &'a ServedKind,
@@ -252,6 +259,8 @@ impl<'a> ExistingNamespace<'a> {
     ) -> kube::Result<()> {
         let api = kind.api(self.namespace);
         let objects = match api.list(&ListParams::default().labels(selector)).await {
+            // The run has no objects of a kind that the user may not list, or that no longer
+            // exists.
             Err(error) if rules_out_our_objects(&error) => return Ok(()),
             listed => listed?.items,
         };
@@ -263,14 +272,18 @@ impl<'a> ExistingNamespace<'a> {
                 continue;
             }
 
-            // An object with an owner is deleted with that owner. Foreground deletion keeps the
-            // owner until then, so the owner's absence proves that its dependents are gone.
-            if object.metadata.owner_references.is_none_or(|owners| owners.is_empty()) {
+            // An object with an owner needs no request, because Kubernetes deletes it with that
+            // owner. With foreground deletion, the owner disappears last, so waiting for it covers
+            // all that it owns.
+            let has_no_owner =
+                object.metadata.owner_references.is_none_or(|owners| owners.is_empty());
+            if has_no_owner {
                 let parameters = require_uid(DeleteParams::foreground(), Some(uid.clone()));
                 let deleted = api.delete(&name, &parameters).await;
                 match ignore_if_gone(deleted) {
-                    // Controllers copy labels to the objects that they create, as from a Service to
-                    // its Endpoints, and delete those objects themselves.
+                    // An object that the user may not delete can still have our label: Kubernetes
+                    // copies the labels of a Service to its Endpoints, for example. It also deletes
+                    // such an object itself.
                     Err(kube::Error::Api(status)) if status.is_forbidden() => {}
                     other => other?,
                 }
@@ -280,8 +293,9 @@ impl<'a> ExistingNamespace<'a> {
         Ok(())
     }
 
-    /// Deletes the pods of terminating workloads, and of workloads that a scenario has deleted
-    /// itself. These pods do not carry our labels, so they are found through their owners.
+    /// Deletes the pods whose workload is in `terminating`, or no longer exists because a scenario
+    /// has deleted it, and adds them to `terminating`. These pods do not carry our labels, so they
+    /// are found through their owners.
     async fn delete_owned_pods(&self, terminating: &mut Vec<Terminating<'a>>) -> kube::Result<()> {
         let mut our_uids: BTreeSet<String> =
             terminating.iter().map(|object| object.uid.clone()).collect();

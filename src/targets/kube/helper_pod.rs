@@ -10,7 +10,7 @@ use crate::{
     base::wait::{Look, Until},
     manifest::json,
     targets::{
-        RESTARTS, TargetError, permanent_obstacle,
+        Obstacle, RESTARTS, TargetError, permanent_obstacle,
         status::{ContainerState, ContainerStatus},
     },
 };
@@ -113,7 +113,9 @@ impl<'a> HelperPod<'a> {
         Ok(pod)
     }
 
-    /// Waits until the pod passes `check`. The `goal` completes "waiting for …" in errors.
+    /// Waits until the pod passes `check`, which looks at the pod and returns either `Look::Ready`
+    /// with a result or `Look::NotYet` with a reason. The `goal` completes "waiting for …" in
+    /// errors.
     pub(super) async fn wait_until<T>(
         &self,
         timeout: Duration,
@@ -136,13 +138,15 @@ impl<'a> HelperPod<'a> {
         goal: &str,
         check: impl Fn(&Value) -> Look<()>,
     ) -> Result<(), TargetError> {
+        // The owner reference needs the uid that the API server has given the pod.
         let uid = self
             .wait_until(NAMESPACE_SETUP_TIMEOUT, "a pod of ours to be there", |pod| {
                 Look::Ready(pod["metadata"]["uid"].clone())
             })
             .await?;
 
-        // The lookup includes the API version, because other groups have kinds of the same names.
+        // Look the kind up with its API version and not by name alone, because another API group
+        // may have a `NetworkPolicy` too.
         let Some(kind) = self.cluster.kinds.for_object(&object) else {
             let cause = anyhow!("the API server does not serve {}", object["apiVersion"]);
             return Err(cluster_failure("trying an object", cause));
@@ -186,15 +190,20 @@ impl<'a> HelperPod<'a> {
                 let Some(object) = watches.get(kind, &self.namespace, &self.name).await? else {
                     return Ok(Look::NotYet("it is not there yet".into()));
                 };
-                // An obstacle is a problem that waiting will not fix, such as a crash loop. No
-                // container is named as the main one, so its missing image is left to `check`.
-                match (check(&object), permanent_obstacle(&object, "", RESTARTS)) {
-                    (Look::NotYet(_), Some(obstacle)) => {
-                        Err(cluster_failure(format!("waiting for {goal}"), anyhow!(obstacle.words)))
-                    }
-                    // A passed check wins: the obstacle may be just what the caller waits for.
-                    (outcome, _) => Ok(outcome),
+                let outcome = check(&object);
+
+                // An obstacle is a problem that waiting will not fix, such as a crash loop. It
+                // counts only if the check has not passed, because the caller may wait for just
+                // that: the pod that probes an image is meant to fail.
+                if matches!(outcome, Look::NotYet(_))
+                    && let Some(obstacle) = find_obstacle(&object)
+                {
+                    return Err(cluster_failure(
+                        format!("waiting for {goal}"),
+                        anyhow!(obstacle.words),
+                    ));
                 }
+                Ok(outcome)
             })
             .await
     }
@@ -225,6 +234,14 @@ impl<'a> HelperPod<'a> {
             tracing::debug!(%error, "a pod of ours ends when the run is cleared");
         }
     }
+}
+
+/// Returns a problem of a helper pod that waiting will not fix. A missing image does not count, so
+/// that the caller can handle it.
+fn find_obstacle(pod: &Value) -> Option<Obstacle> {
+    // `permanent_obstacle` reports the missing image of the container that is named here.
+    let no_container = "";
+    permanent_obstacle(pod, no_container, RESTARTS)
 }
 
 /// Waits until pods can run in a new namespace. Pods are refused until it has its default service

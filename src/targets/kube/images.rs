@@ -1,9 +1,8 @@
-//! Finds out which images the cluster can run.
+//! Makes images available on the cluster, and finds out which ones it cannot run.
 //!
 //! If the run created the cluster, it controls the nodes (`info.nodes` is set) and imports images
 //! into them. Some images are replaced by a stand-in, which is an image built from programs of this
-//! machine. A fixture is a stand-in that runs one of our example servers. A published image is a
-//! well-known public one.
+//! machine. A fixture is a stand-in that runs one of our example servers.
 //!
 //! On an existing cluster, each image is tried once per run with a probe pod.
 
@@ -34,14 +33,17 @@ const PULL_TIMEOUT: Duration = Duration::from_secs(180);
 const NAME_HASH_LENGTH: usize = 12;
 
 impl Cluster {
-    /// Checks whether the cluster can run the image with this pull policy. The answer is cached for
-    /// the run.
+    /// Returns whether the cluster can run the image with this pull policy. The first call imports
+    /// the image into the nodes, or lets a probe pod pull it. The answer is cached for the run.
+    ///
+    /// An empty `pull_policy` means that the container sets none.
     pub(super) async fn image_availability(
         &self,
         image: &str,
         pull_policy: &str,
     ) -> Result<ImageAvailability, TargetError> {
-        // The pull policy makes no difference if the run imports the images itself.
+        // The pull policy makes no difference if the run imports the images itself. It is then left
+        // out of the cache's key, so that each image is imported once.
         let pull_policy = if self.info.nodes.is_some() { "" } else { pull_policy };
         let cached = {
             let mut checks = self.images.lock().unwrap_or_else(PoisonError::into_inner);
@@ -66,7 +68,7 @@ impl Cluster {
             }
             None => self.probe_image(image, pull_policy).await?,
         };
-        Ok(pulled.map(|()| None))
+        Ok(without_fixture(pulled))
     }
 
     /// Makes an image available on the nodes of a cluster that the run created. The inner result
@@ -77,7 +79,8 @@ impl Cluster {
         image: &str,
         pull_policy: &str,
     ) -> Result<ImageAvailability, TargetError> {
-        // A published image is pulled first, even if it has a stand-in.
+        // A published image is a well-known public one, such as `redis:7`. The real one is
+        // preferred, so its stand-in is only a fallback further down.
         let stand_in = match self.programs.image(image) {
             Ok(stand_in) if !Programs::is_published(image) => Some(stand_in),
             _ => None,
@@ -85,12 +88,16 @@ impl Cluster {
         let fixture = stand_in.as_ref().and_then(|stand_in| stand_in.fixture);
 
         if let Some(server) = fixture {
-            // The user's own server may have the same name as one of our examples.
-            if self.programs.resembles_example_server(image)
-                && self.import_image(image, None).await?.is_ok()
-            {
-                return Ok(Ok(None));
+            // The user's own image may have the name of one of our example servers, with another
+            // registry or tag. If Docker can get that image, it runs instead of our example.
+            if self.programs.resembles_example_server(image) {
+                let imported = self.import_image(image, /* stand_in */ None).await?;
+                if imported.is_ok() {
+                    return Ok(without_fixture(imported));
+                }
             }
+
+            // The example is a program of this machine, and the nodes run only Linux programs.
             if !cfg!(target_os = "linux") {
                 return Ok(Err(format!(
                     "the example server {server} runs on a cluster only if this machine runs \
@@ -99,21 +106,26 @@ impl Cluster {
             }
         }
 
-        // An archive cannot carry a digest as its name, so the nodes must pull such an image.
+        // Images are imported as archives, and an archive cannot have a name such as
+        // `redis@sha256:…`. For such an image `import_image` only checks that the config file
+        // allows its registry, and a probe pod then makes a node pull it.
         if stand_in.is_none() && ImageRef::parse(image).digest.is_some() {
-            if let Err(reason) = self.import_image(image, None).await? {
+            if let Err(reason) = self.import_image(image, /* stand_in */ None).await? {
                 return Ok(Err(reason));
             }
-            return Ok(self.probe_image(image, pull_policy).await?.map(|()| None));
+            let pulled = self.probe_image(image, pull_policy).await?;
+            return Ok(without_fixture(pulled));
         }
 
         if let Err(reason) = self.import_image(image, stand_in).await? {
             let Some(fallback) = self.fallback_stand_in(image) else { return Ok(Err(reason)) };
             self.remember_stand_in(image);
-            return Ok(self.import_image(image, Some(fallback)).await?.map(|()| None));
+            let imported = self.import_image(image, Some(fallback)).await?;
+            return Ok(without_fixture(imported));
         }
 
-        // Docker itself may have had a stand-in under the published name.
+        // What Docker has under a published name may itself be a stand-in, which the command
+        // `redis-conformance image` built earlier. The report must say so.
         if Programs::is_published(image)
             && self.source.has_stand_in(image).await.map_err(|error| import_error(image, error))?
         {
@@ -133,11 +145,18 @@ impl Cluster {
     }
 
     /// Returns the stand-in for an image that Docker cannot get, or `None` if none may be used.
+    /// There is such a fallback only on Linux, and only if `REDIS_CONFORMANCE_WITHOUT_REGISTRY` is
+    /// set.
     fn fallback_stand_in(&self, image: &str) -> Option<Image> {
         let may_use_local_programs = is_without_registries() && cfg!(target_os = "linux");
-        // `replacement` describes how the stand-in would differ from the image. On a cluster, no
-        // other version of Redis may stand in.
-        if !may_use_local_programs || self.programs.replacement(image).is_some() {
+        if !may_use_local_programs {
+            return None;
+        }
+
+        // On a cluster, the stand-in must be like the image. Redis 7 must not run for `redis:6`,
+        // for example.
+        let difference_from_image = self.programs.replacement(image);
+        if difference_from_image.is_some() {
             return None;
         }
         self.programs.image(image).ok()
@@ -154,9 +173,13 @@ impl Cluster {
             return;
         }
 
-        let is_configured = !Programs::is_published(image)
+        // This holds if the user's config file names a program to run in place of the image, for
+        // example.
+        let has_other_stand_in = !Programs::is_published(image)
             && self.programs.image(image).is_ok_and(|stand_in| stand_in.fixture.is_none());
-        if is_fixture || is_configured || self.replaced_images().iter().any(|name| name == image) {
+        let is_replaced_published_image = self.replaced_images().iter().any(|name| name == image);
+
+        if is_fixture || has_other_stand_in || is_replaced_published_image {
             applied.stand_ins.insert(image.to_owned());
             applied.assumed.extend(self.programs.replacement_assumption(image));
         } else {
@@ -186,6 +209,12 @@ impl Cluster {
     }
 }
 
+/// Converts the outcome of an import or a pull into the availability of an image that no fixture
+/// replaces.
+fn without_fixture(outcome: Result<(), String>) -> ImageAvailability {
+    outcome.map(|()| None)
+}
+
 fn import_error(image: &str, error: anyhow::Error) -> TargetError {
     cluster_failure(format!("bringing image {image} to the cluster"), error)
 }
@@ -206,6 +235,7 @@ fn probe_pod_manifest(image: &str, pull_policy: &str) -> Value {
         container["imagePullPolicy"] = pull_policy.into();
     }
 
+    // Each pair of image and policy gets its own pod name. The `Object` is made only for its hash.
     let identity = Object::made(json!([image, pull_policy]), Place::default());
     let name = format!("redis-conformance-image-{}", &identity.hash()[..NAME_HASH_LENGTH]);
     restricted_pod(&name, NOBODY_UID, container)
@@ -218,6 +248,7 @@ fn pull_outcome(pod: &Value) -> Look<Result<(), String>> {
     }
 
     let ContainerState::Waiting { reason, .. } = ContainerStatus::first_main(pod).state else {
+        // A container that runs or has ended must have got its image.
         return Look::Ready(Ok(()));
     };
     match reason {
@@ -241,10 +272,13 @@ pub(super) fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage
     Some(built)
 }
 
-/// Reports the pod's first image whose registry the node cannot reach, if there is one. An operator
-/// or a procedure of a runbook may use an image that the run did not import.
+/// Reports the pod's first image whose registry the node cannot reach, if there is one.
+///
+/// The run imports only the images that the manifests name. A pod that is created later, by an
+/// operator or by a procedure of a runbook, may use another one.
 pub(super) fn unreachable_image(pod: &Value) -> Option<Unsupported> {
-    // A pod that only lacks a sidecar, such as an exporter, can still be judged.
+    // If the first container runs, only a sidecar such as an exporter can lack its image. The
+    // scenario can go on without it.
     let main_name = &pod["spec"]["containers"][0]["name"];
     let main_container_runs = ContainerStatus::long_running(pod)
         .any(|status| status.is_running() && status.name == *main_name);

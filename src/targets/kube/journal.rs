@@ -137,8 +137,12 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Returns the locked file as a standard stream for a command that changes or creates
-    /// something. While that command runs, it holds the lock, so `clean` waits for it.
+    /// Returns the locked file as the standard input for a command that changes or creates
+    /// something, such as `kind create cluster`.
+    ///
+    /// The command does not read the file. It only inherits the lock with it. If the run is killed
+    /// and the command goes on, `clean` therefore waits for the command before it undoes the
+    /// change.
     ///
     /// # Errors
     /// The file descriptor cannot be duplicated.
@@ -218,8 +222,8 @@ impl AbandonedJournal {
     }
 }
 
-/// Returns the journals of runs that have ended. If a command of a killed run is still running,
-/// this waits for it.
+/// Locks and returns the journals of runs that have ended. If a command of a killed run is still
+/// running, this waits for it.
 ///
 /// # Errors
 /// The folder or a file in it cannot be opened.
@@ -231,7 +235,7 @@ async fn abandoned_in(folder: &Path) -> anyhow::Result<Vec<AbandonedJournal>> {
     let mut abandoned = Vec::new();
     for path in journal_paths(folder)? {
         let file = match File::options().read(true).append(true).open(&path) {
-            // Its run has just ended gracefully.
+            // Its run has ended normally and removed the journal since the folder was listed.
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             opened => {
                 opened.with_context(|| format!("the journal {} cannot be read", path.display()))?
@@ -241,6 +245,7 @@ async fn abandoned_in(folder: &Path) -> anyhow::Result<Vec<AbandonedJournal>> {
         let locked = match file.try_lock() {
             Ok(()) => Ok(()),
             Err(TryLockError::WouldBlock) if is_run_alive(&path) => continue,
+            // The run is dead, but a command that it started still holds the lock.
             Err(TryLockError::WouldBlock) => wait_for_lock(&file).await,
             Err(TryLockError::Error(error)) => {
                 Err(anyhow::Error::from(error).context(path.display().to_string()))
@@ -293,7 +298,8 @@ fn poll_lock(file: &File) -> anyhow::Result<Look<()>> {
 }
 
 /// Whether the process that wrote the journal is still running. If the journal does not name the
-/// process, it counts as running.
+/// process, it counts as running: a run that has just started locks the file before it writes the
+/// first line.
 fn is_run_alive(path: &Path) -> bool {
     let Some(JournalEntry::Of(pid, start_time)) = read_first_entry(path) else { return true };
     start_of_process(pid).is_ok_and(|actual| actual == start_time)

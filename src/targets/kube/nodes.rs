@@ -62,21 +62,29 @@ impl Nodes {
         Ok(())
     }
 
-    /// Stops every process of a container, or continues them if `frozen` is false. A process that
-    /// starts in the meantime keeps running.
-    pub(super) async fn set_frozen(
+    /// Stops every process of a container. A process that starts in the meantime keeps running.
+    pub(super) async fn freeze(&self, node: &str, container_id: &str) -> Result<(), TargetError> {
+        self.signal_every_process(node, container_id, "-STOP").await
+    }
+
+    /// Continues every process of a frozen container.
+    pub(super) async fn thaw(&self, node: &str, container_id: &str) -> Result<(), TargetError> {
+        self.signal_every_process(node, container_id, "-CONT").await
+    }
+
+    async fn signal_every_process(
         &self,
         node: &str,
         container_id: &str,
-        frozen: bool,
+        signal: &str,
     ) -> Result<(), TargetError> {
         let processes = self.processes(node, container_id).await?;
         if processes.is_empty() {
             return Err(no_process(node, container_id));
         }
 
-        let signal = if frozen { "-STOP" } else { "-CONT" };
         let pids: Vec<String> = processes.iter().map(|process| process.pid.to_string()).collect();
+        // The second `sh` becomes the script's `$0`.
         let mut command = vec!["sh", "-c", SIGNAL_EACH_SCRIPT, "sh", signal];
         command.extend(pids.iter().map(String::as_str));
         self.run_on_node(node, &command).await?;
@@ -166,8 +174,9 @@ impl Nodes {
         self.run_docker("reaching into a node", &[&["exec", node], command].concat()).await
     }
 
-    /// Runs a `docker` command that causes a fault. The command holds the journal's lock, so that
-    /// `clean` does not repair the fault before the command has ended.
+    /// Runs a `docker` command that causes a fault. The command gets the locked journal file as its
+    /// stdin, and so holds the lock even if this run is killed. `clean` waits for that lock, so it
+    /// does not repair the fault before the command has ended.
     async fn run_fault(
         &self,
         action: &str,

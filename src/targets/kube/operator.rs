@@ -32,8 +32,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_LINES: i64 = 5;
 
 impl Cluster {
-    /// Installs an operator and waits until it is ready. Returns a note for the user if the
-    /// installation was skipped. Implements [`crate::scenario::case::Provider::install_operator`].
+    /// Installs an operator and waits until it is ready. Implements
+    /// [`crate::scenario::case::Provider::install_operator`].
+    ///
+    /// Returns `None` if this run has installed the operator, now or earlier. Otherwise, returns a
+    /// note for the user that says why the installation was skipped.
     pub(crate) async fn install_operator(
         &self,
         objects: &[Object],
@@ -41,7 +44,7 @@ impl Cluster {
         let first_crd =
             crds(objects).next().context("the operator has no CustomResourceDefinition")?;
 
-        // Only the nodes of kind and k3d are under the run's control.
+        // `info.nodes` is set only for a kind or k3d cluster. Any other is the user's own.
         let is_existing_cluster = self.info.nodes.is_none();
         if is_existing_cluster {
             return Ok(Some(format!(
@@ -49,7 +52,9 @@ impl Cluster {
                 first_crd.key()
             )));
         }
-        if let Some(live_crd) = self.kind(CRD)?.api("").get_opt(first_crd.name()).await? {
+        // The first CustomResourceDefinition shows whether the operator is installed already.
+        let no_namespace = "";
+        if let Some(live_crd) = self.kind(CRD)?.api(no_namespace).get_opt(first_crd.name()).await? {
             let is_from_this_run = live_crd.labels().get(RUN_LABEL) == Some(&self.run_id);
             if is_from_this_run {
                 return Ok(None);
@@ -115,14 +120,16 @@ impl Cluster {
         for container in workload.containers() {
             let image = json::text(container.json, "/image");
             let default_pull_policy = "";
-            self.image_availability(image, default_pull_policy)
-                .await?
+            // This check also loads the image into the nodes.
+            let availability = self.image_availability(image, default_pull_policy).await?;
+            availability
                 .map_err(|reason| anyhow!("the image {image} is not available: {reason}"))?;
 
             let pull_policy_pointer = format!("{}/imagePullPolicy", container.pointer);
             pointer::set(manifest, &pull_policy_pointer, json!("IfNotPresent"));
             if self.has_observer {
-                // The observer node may run the control plane, which reserves most of a core.
+                // The observer node may also run the control plane, which reserves most of a core.
+                // With its original CPU request, the operator might not fit there.
                 let cpu_request_pointer = format!("{}/resources/requests/cpu", container.pointer);
                 pointer::set(manifest, &cpu_request_pointer, json!("1m"));
             }
@@ -158,19 +165,21 @@ impl Cluster {
         Ok(Look::Ready(()))
     }
 
-    /// Checks whether the operator has as many pods as workloads, and all are ready. Fails if a pod
-    /// can never become ready.
+    /// Checks whether the operator has at least as many pods as workloads, and all are ready. Fails
+    /// if a pod can never become ready.
     async fn poll_operator_ready(&self, workload_count: usize) -> anyhow::Result<Look<()>> {
         let pods = self.operator_pods().await?;
         for pod in &pods {
             let main_container = json::text(pod, "/spec/containers/0/name");
-            // Such as a missing image, or a container that crashes after `RESTARTS` restarts.
+            // An obstacle is a problem that waiting will not fix, such as a missing image, or a
+            // container that still crashes after `RESTARTS` restarts.
             if let Some(obstacle) = permanent_obstacle(pod, main_container, RESTARTS) {
                 anyhow::bail!(obstacle.words);
             }
         }
 
-        let unready_pod = pods.iter().find(|pod| !json::holds(pod, "Ready"));
+        let is_ready = |pod: &Value| json::holds(pod, "Ready");
+        let unready_pod = pods.iter().find(|pod| !is_ready(pod));
         if let Some(pod) = unready_pod {
             let state = ContainerStatus::first_main(pod).state;
             return Ok(Look::NotYet(format!("{} {state}", scheduler_message(pod))));
@@ -181,6 +190,8 @@ impl Cluster {
         Ok(Look::Ready(()))
     }
 
+    /// Lists the operator's pods in the run's namespace, and creates that namespace if it is
+    /// missing.
     async fn operator_pods(&self) -> Result<Vec<Value>, TargetError> {
         let kind = self.kind("Pod")?;
         let namespace = self.ensure_run_namespace().await?;

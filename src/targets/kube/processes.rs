@@ -33,7 +33,8 @@ use std::{
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio_util::{io::StreamReader, sync::WaitForCancellationFutureOwned};
 
-/// A command that takes longer than this hangs on a frozen process or a lost node.
+/// How long a command may take. One that takes longer is assumed to hang on a frozen process or a
+/// lost node.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 /// The buffer for each stream of a command. The `kube` crate's default is a kilobyte, and one task
 /// serves all streams, so one slow reader would block the others.
@@ -61,7 +62,8 @@ impl ClusterScenario {
         command: &[&str],
         streams: AttachParams,
     ) -> Result<AttachedProcess, TargetError> {
-        // Check this first: a refused exec only reports that the connection was not upgraded.
+        // This fails with a clear error if the container is not running. The exec would fail too,
+        // but would only report that the connection was not upgraded.
         self.running_pod(container).await?;
 
         let parameters = streams
@@ -84,9 +86,9 @@ impl ClusterScenario {
         stdin: &[u8],
     ) -> Result<ExecOutput, TargetError> {
         let waiting_for = format!("the end of {}", command.first().copied().unwrap_or_default());
-        let running = self.run_without_timeout(container, command, stdin);
+        let execution = self.run_without_timeout(container, command, stdin);
 
-        let Some(result) = at_most(COMMAND_TIMEOUT, &waiting_for, running).await else {
+        let Some(result) = at_most(COMMAND_TIMEOUT, &waiting_for, execution).await else {
             let cause = anyhow!("it has not ended within {} s", COMMAND_TIMEOUT.as_secs());
             return Err(command_error(container, command, cause));
         };
@@ -106,7 +108,7 @@ impl ClusterScenario {
         let mut stdin_pipe = process.stdin();
         let stdout_pipe = process.stdout();
         let stderr_pipe = process.stderr();
-        let (written, stdout, stderr, status) = tokio::join!(
+        let (write_result, stdout, stderr, status) = tokio::join!(
             write_input(stdin_pipe.as_mut(), stdin),
             read_output(stdout_pipe),
             read_output(stderr_pipe),
@@ -114,10 +116,11 @@ impl ClusterScenario {
         );
 
         let io_error = |error: io::Error| command_error(container, command, error);
-        written.map_err(io_error)?;
+        write_result.map_err(io_error)?;
         let stdout = stdout.map_err(io_error)?;
         let mut stderr = stderr.map_err(io_error)?;
 
+        // The API server sends a status as its last message, once the command has ended.
         let Some(status) = status.flatten() else {
             let cause = anyhow!("the connection broke before the command had ended");
             return Err(command_error(container, command, cause));
@@ -188,6 +191,7 @@ impl ClusterScenario {
         &self,
         container: &ContainerRef,
     ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+        // Fails unless the container is running.
         self.running_pod(container).await?;
 
         let parameters = follow_parameters(container);
@@ -206,7 +210,11 @@ impl ClusterScenario {
         let lines = futures::stream::try_unfold(log, |mut log| async move {
             let mut line = Vec::new();
             let length = log.read_until(b'\n', &mut line).await?;
-            Ok::<_, io::Error>((length > 0).then_some((io::Cursor::new(line), log)))
+            let is_end_of_log = length == 0;
+            if is_end_of_log {
+                return Ok(None);
+            }
+            Ok::<_, io::Error>(Some((io::Cursor::new(line), log)))
         });
         let power_cut = self.state().power_cut.clone().cancelled_owned();
         Ok(Box::pin(StreamReader::new(lines.take_until(power_cut).fuse())))
@@ -318,6 +326,7 @@ impl<R: AsyncRead> AsyncRead for AttachedOutput<R> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.power_cut.as_mut().poll(context).is_ready() {
+            // A read that adds no bytes to the buffer means the end of the stream.
             return Poll::Ready(Ok(()));
         }
         self.inner.as_mut().poll_read(context, buffer)

@@ -1,7 +1,7 @@
 //! Cleans up after killed runs, for the command `clean`.
 //!
-//! Before a run changes a cluster, it writes the way to undo the change into its journal. This
-//! module applies those entries, newest first: it undoes the faults, then deletes what the run
+//! Before a run changes a cluster, it writes the way to undo the change into a file, its journal.
+//! This module applies those entries, newest first: it undoes the faults, then deletes what the run
 //! created.
 
 use super::{
@@ -79,7 +79,10 @@ async fn repair_entries(entries: &[RepairAction]) -> Vec<Repaired> {
         if will_delete_cluster && !deletes_cluster(entry) {
             continue;
         }
-        let result = repair(entry, connect(entries)).await;
+        // The connection is not awaited here. Some repairs, such as starting the nodes, must work
+        // while the API server is down.
+        let connection = connect(entries);
+        let result = repair(entry, connection).await;
         let problem = result.err().map(|error| format!("{error:#}"));
         outcomes.push(Repaired { what: describe(entry), problem });
     }
@@ -102,7 +105,8 @@ fn describe(entry: &RepairAction) -> String {
             format!("packets reach every pod on node {node} again")
         }
         RepairAction::DefaultClass { class, mark: annotation } => {
-            let again_or_not = if annotation.as_deref() == Some("true") { "again" } else { "not" };
+            let was_default = annotation.as_deref() == Some("true");
+            let again_or_not = if was_default { "again" } else { "not" };
             format!("storage class {class} is {again_or_not} the default")
         }
         RepairAction::DeleteCluster { tool, name } => format!("{tool} cluster {name} is deleted"),
@@ -140,6 +144,8 @@ pub(super) async fn repair(
         RepairAction::DeleteCluster { tool, name } => source::delete(tool, name).await,
         RepairAction::DeleteObjects { run: run_id, lent: existing_namespace, .. } => {
             let kinds = kinds.await?;
+            // A run with `--namespace` has used an existing namespace, which must stay. Releasing
+            // it deletes the run's objects in it, and the lock that keeps other runs out.
             let namespace_result = match existing_namespace {
                 Some(namespace) => {
                     ExistingNamespace { kinds: &kinds, namespace }.release(run_id).await
@@ -180,6 +186,7 @@ async fn restore_default_annotation(
 
 /// Connects to the cluster that a journal's entries name, and waits until its API server answers.
 async fn connect(entries: &[RepairAction]) -> anyhow::Result<Arc<ServedKinds>> {
+    // Only the entry that deletes the run's objects has the kubeconfig and the context.
     let access = entries.iter().find_map(|entry| match entry {
         RepairAction::DeleteObjects { access, .. } => Some(access),
         _ => None,

@@ -54,7 +54,8 @@ pub(super) struct ClusterScenario {
     pub(super) names: NameTranslator,
     pub(super) watches: Watches,
     state: Mutex<ClusterScenarioState>,
-    /// The network links that are cut. The lock is held while the nodes apply a change.
+    /// The network links between pods that the scenario has made to drop packets. The lock is held
+    /// while the nodes apply a change.
     pub(super) cuts: sync::Mutex<CutLinks>,
     /// Keeps other scenarios out if this one needs the cluster to itself.
     pub(super) cluster_lock: ClusterLock,
@@ -79,7 +80,7 @@ pub(super) struct ClusterScenarioState {
     /// deleted.
     frozen: BTreeMap<ContainerRef, ContainerOnNode>,
     /// Whether the scenario has asked how much space there is for data, and so may fill its
-    /// volumes.
+    /// volumes. If so, they are deleted when it ends, and not left until the cluster is deleted.
     pub(super) fills_volumes: bool,
     /// Cancelled when the API server loses power, to end the streams that go through it.
     pub(super) power_cut: CancellationToken,
@@ -115,11 +116,11 @@ impl Cluster {
         let number = self.next_scenario_number.fetch_add(1, Ordering::Relaxed);
         let fixed_namespace = self.info.lent.clone();
 
-        let cluster_lock = Arc::clone(&self.sharing_lock);
+        let sharing_lock = Arc::clone(&self.sharing_lock);
         let held_lock = if alone || fixed_namespace.is_some() {
-            ClusterLock::Exclusive { _guard: cluster_lock.write_owned().await }
+            ClusterLock::Exclusive { _guard: sharing_lock.write_owned().await }
         } else {
-            ClusterLock::Shared { _guard: cluster_lock.read_owned().await }
+            ClusterLock::Shared { _guard: sharing_lock.read_owned().await }
         };
 
         Arc::new(ClusterScenario {
@@ -161,8 +162,8 @@ impl ClusterScenario {
         Some(ObjectLocation { kind, namespace: String::new(), name })
     }
 
-    /// Lists the objects of a cluster-scoped kind, except reserved nodes and the objects of other
-    /// scenarios.
+    /// Lists the objects of a cluster-scoped kind. Leaves out the objects of other scenarios, and
+    /// the nodes that are reserved for the control plane or for the test's clients.
     async fn list_cluster_scoped(&self, kind: &ServedKind) -> Result<Vec<Value>, TargetError> {
         let objects = self.watches.list(kind, "").await?;
         let visible = objects
@@ -208,7 +209,8 @@ impl ClusterScenario {
             return Ok(());
         }
 
-        // Follow the owner references upwards.
+        // Follow the owner references upwards. For example, a pod lacks the labels, and so does its
+        // ReplicaSet, but the Deployment that the scenario has applied has them.
         let mut kind = kind;
         let mut name = key.name.clone();
         while let Some(object) = self.watches.get(kind, namespace, &name).await? {
@@ -222,15 +224,17 @@ impl ClusterScenario {
         Ok(())
     }
 
-    /// Whether an object belongs to the whole cluster and not to this scenario.
-    fn belongs_to_cluster(&self, kind: &ServedKind, key: &ObjectKey, name: &str) -> bool {
+    /// Whether an object belongs to the whole cluster and not to this scenario, as a node does.
+    /// `cluster_name` is the object's name on the cluster.
+    fn belongs_to_cluster(&self, kind: &ServedKind, key: &ObjectKey, cluster_name: &str) -> bool {
         if kind.namespaced || key.kind == "Namespace" {
             return false;
         }
-        !self.state().objects.contains(&(key.kind.clone(), name.to_owned()))
+        !self.state().objects.contains(&(key.kind.clone(), cluster_name.to_owned()))
     }
 
-    /// Kills the frozen containers of a deleted pod. A kubelet takes several seconds for that.
+    /// Kills the frozen containers of a deleted pod at once. Its kubelet would take several seconds
+    /// to do that.
     async fn kill_frozen(&self, pod: &ObjectKey) {
         let is_in_pod = |container: &ContainerRef| {
             container.namespace == pod.namespace && container.pod == pod.name
@@ -242,8 +246,10 @@ impl ClusterScenario {
             self.nodes()?.signal(&container.node, &container.id, Kill::Kill).await
         });
         for error in join_all(kills).await.into_iter().filter_map(Result::err) {
-            // The deletion has succeeded, even if the node is off.
-            if !matches!(error, TargetError::Missing(_)) {
+            // A kill can fail, for example if the node is off. The pod is deleted all the same, so
+            // that is only worth a warning.
+            let has_exited_already = matches!(error, TargetError::Missing(_));
+            if !has_exited_already {
                 tracing::warn!(%error, "a frozen container of {pod} is left to its kubelet");
             }
         }
@@ -276,6 +282,7 @@ impl Target for ClusterScenario {
 
     /// Fails with [`Unsupported`] if this cluster cannot do what a scenario needs.
     async fn capability(&self, capability: Capability) -> Result<(), TargetError> {
+        // `support` is `Ok`, or the reason why the cluster lacks the capability.
         let support = match &capability {
             Capability::MemoryLimit => self.cluster.probe_results().await?.memory,
             Capability::RunAsUser => self.cluster.probe_results().await?.user,
@@ -334,12 +341,15 @@ impl Target for ClusterScenario {
     }
 
     fn has_late_policies(&self) -> bool {
-        // A NetworkPolicy may learn of a pod some seconds after its start. The client image of this
-        // build waits for that, and only a kind or k3d cluster is known to have that image.
+        // A NetworkPolicy may apply to a new pod only some seconds after its start, as on k3s.
+        // Waiting for that takes the client image of this build. Only a kind or k3d cluster is
+        // known to have that image, so other clusters answer no.
         self.cluster.info.nodes.is_some()
     }
 
     /// Returns how many bytes of data fit on this machine. Unsupported unless the nodes run here.
+    ///
+    /// A scenario asks this before it writes a lot of data, so the call also sets `fills_volumes`.
     async fn room(&self) -> Result<u64, TargetError> {
         self.nodes().map_err(|_| capacity::fill_unsupported())?;
         self.state().fills_volumes = true;
@@ -354,6 +364,7 @@ impl Target for ClusterScenario {
         let Some(ObjectLocation { kind, namespace, name }) = self.locate(key) else {
             return Ok(None);
         };
+        // With `--namespace`, the manifests' Namespace does not exist, so steps get a made-up one.
         if key.kind == "Namespace" && self.cluster.info.lent.is_some() {
             return Ok(Some(active_namespace(&key.name)));
         }
@@ -406,8 +417,9 @@ impl Target for ClusterScenario {
             self.kill_frozen(key).await;
         }
 
-        // Wait until the cache shows the deletion. The response is either the object, which is
-        // already gone if it had no grace period, or a status about an object that is gone.
+        // Wait until the cache shows the deletion. The response has one of two forms. `Left` is the
+        // object itself, which is still terminating unless it had no grace period. `Right` is a
+        // status about an object that is gone.
         let gone_uid = response.as_ref().either(
             |object| if is_immediate { object.metadata.uid.clone() } else { None },
             |status| status.details.as_ref().map(|details| details.uid.clone()),
@@ -415,6 +427,7 @@ impl Target for ClusterScenario {
         if let Some(uid) = gone_uid {
             return self.watches.wait_until_gone(kind, &namespace, &name, &uid.into()).await;
         }
+        // The object is still terminating, so wait for the version that says so.
         let version = response.left().and_then(|object| object.metadata.resource_version);
         self.watches.wait_for_version(kind, &namespace, version.as_deref()).await
     }
@@ -427,13 +440,18 @@ impl Target for ClusterScenario {
         self.ensure_may_change(kind, pod, &namespace).await?;
 
         // The response has no resource version to wait for, so follow the pod by its UID.
-        let before = self.watches.get(kind, &namespace, &pod.name).await?;
+        let pod_before_eviction = self.watches.get(kind, &namespace, &pod.name).await?;
         pods.evict(&pod.name, &EvictParams::default())
             .await
             .map_err(classify_eviction_error(pod, &self.names))?;
-        let Some(before) = before else { return Ok(()) };
+        let Some(pod_before_eviction) = pod_before_eviction else { return Ok(()) };
         self.watches
-            .wait_until_terminating(kind, &namespace, &pod.name, &before["metadata"]["uid"])
+            .wait_until_terminating(
+                kind,
+                &namespace,
+                &pod.name,
+                &pod_before_eviction["metadata"]["uid"],
+            )
             .await
     }
 
@@ -442,6 +460,8 @@ impl Target for ClusterScenario {
             self.locate(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
         let changes_cluster = self.belongs_to_cluster(kind, key, &name);
         if changes_cluster {
+            // This allows only a few patches, such as cordoning a node, and records how to undo
+            // them.
             self.before_cluster_patch(key, patch).await?;
         }
         self.ensure_may_change(kind, key, &namespace).await?;
@@ -456,6 +476,7 @@ impl Target for ClusterScenario {
 
         let patched = kind.object_json(&patched);
         if changes_cluster {
+            // If the patch has uncordoned a node, this drops the repair that would do so later.
             self.after_cluster_patch(&patched)?;
         }
         Ok(self.names.to_manifest_names(patched))
@@ -501,13 +522,14 @@ impl Target for ClusterScenario {
 
     async fn kill(&self, container: &ContainerRef, signal: Kill) -> Result<(), TargetError> {
         let ContainerOnNode { node, id } = self.container_on_node(container).await?;
+        // Start recording before the kill: the kubelet may discard an exited container's log.
         self.record_log(container).await?;
         self.nodes()?.signal(&node, &id, signal).await
     }
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
         let ContainerOnNode { node, id } = self.container_on_node(container).await?;
-        self.nodes()?.set_frozen(&node, &id, true).await?;
+        self.nodes()?.freeze(&node, &id).await?;
         self.state().frozen.insert(container.clone(), ContainerOnNode { node, id });
         Ok(())
     }
@@ -520,7 +542,7 @@ impl Target for ClusterScenario {
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError> {
         let ContainerOnNode { node, id } = self.container_on_node(container).await?;
         self.state().frozen.remove(container);
-        self.nodes()?.set_frozen(&node, &id, false).await
+        self.nodes()?.thaw(&node, &id).await
     }
 
     async fn cut(&self, links: &[Link], loss: Loss) -> Result<(), TargetError> {
@@ -592,6 +614,8 @@ impl Target for ClusterScenario {
 
     /// Undoes the scenario's faults, and deletes what it has created.
     async fn down(&self) -> Result<(), TargetError> {
+        // Deleting a volume starts a pod, so it saves time to leave the volumes until the cluster
+        // is deleted. If that fails, they are deleted as usual.
         if let Err(error) = self.retain_volumes().await {
             tracing::debug!("the volumes go with their claims: {error:#}");
         }

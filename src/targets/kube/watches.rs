@@ -7,7 +7,7 @@
 use super::{error::cluster_failure, kinds::ServedKind};
 use crate::{
     base::wait::{at_most, pause},
-    manifest::json::list,
+    manifest::json,
     targets::TargetError,
 };
 use anyhow::anyhow;
@@ -30,13 +30,15 @@ const READ_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a watch may take to report one of our writes.
 const WRITE_REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Reads fail after the API server has denied a watch this many times in a row, which takes three
-/// seconds. A starting server denies it once or twice, until it has loaded its access rules.
+/// seconds. One denial is not enough: a starting server denies a watch once or twice, until it has
+/// loaded its access rules.
 const MAX_DENIALS: u32 = 6;
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// The watches of one scenario: one for each kind and namespace that has been read.
 #[derive(Default)]
 pub(super) struct Watches {
+    /// Counts the events of all watches.
     changes: watch::Sender<u64>,
     open: Mutex<OpenWatches>,
 }
@@ -176,7 +178,8 @@ impl Watches {
         }
     }
 
-    /// Waits until the cache is synced, and returns what `select` takes from it.
+    /// Starts the watch if necessary, waits until its cache is synced, and returns what `select`
+    /// takes from the cache.
     async fn read<T>(
         &self,
         kind: &ServedKind,
@@ -189,6 +192,7 @@ impl Watches {
         let answered = receiver.wait_for(|cache| cache.is_synced || cache.denials >= MAX_DENIALS);
         match at_most(READ_TIMEOUT, "the API server to answer", answered).await {
             Some(Ok(cache)) if cache.is_synced => return Ok(select(&cache)),
+            // The API server keeps denying the watch.
             Some(Ok(cache)) => {
                 return Err(cluster_failure(action(), anyhow!("{}", cache.last_error)));
             }
@@ -196,6 +200,7 @@ impl Watches {
             None => {}
         }
 
+        // The wait has timed out.
         let seconds = READ_TIMEOUT.as_secs();
         let last_error = &receiver.borrow().last_error;
         Err(cluster_failure(
@@ -293,15 +298,17 @@ impl WatchCache {
         self.advance_version(object);
 
         let name = object.metadata.name.clone().unwrap_or_default();
-        let mut json = kind.object_json(object);
-        if let Some(previous) = self.instance(&name, &json["metadata"]["uid"]) {
-            keep_last_exits(previous, &mut json);
+        let mut object_json = kind.object_json(object);
+        if let Some(previous) = self.instance(&name, &object_json["metadata"]["uid"]) {
+            keep_last_exits(previous, &mut object_json);
         }
-        self.objects.insert(name, Arc::new(json));
+        self.objects.insert(name, Arc::new(object_json));
     }
 
-    /// Raises the cache's version to the object's `resourceVersion`. With Kubernetes' own storage,
-    /// these are increasing numbers. Other versions are ignored, and no write waits for them.
+    /// Raises the cache's version to the object's `resourceVersion`.
+    ///
+    /// With Kubernetes' own storage, versions are increasing numbers. A version that is not a
+    /// number is ignored here, and [`Watches::wait_for_version`] does not wait for it.
     fn advance_version(&mut self, object: &DynamicObject) {
         let version =
             object.metadata.resource_version.as_deref().and_then(|version| version.parse().ok());
@@ -326,33 +333,36 @@ fn is_denial(error: &kube::Error) -> bool {
 
 /// Fills in the `lastState` of the pod's containers from the previous version of the pod. A kubelet
 /// forgets how a container exited if its garbage collection runs during the restart.
-fn keep_last_exits(previous_pod: &Value, pod: &mut Value) {
+fn keep_last_exits(old_pod: &Value, pod: &mut Value) {
     let Some(Value::Array(statuses)) = pod.pointer_mut("/status/containerStatuses") else {
         return;
     };
     for status in statuses {
         let lacks_last_exit = status["lastState"]["terminated"].is_null();
-        if lacks_last_exit && let Some(exit) = last_exit_in(previous_pod, status) {
+        if lacks_last_exit && let Some(exit) = last_exit_in(old_pod, status) {
             status["lastState"] = exit.clone();
         }
     }
 }
 
-/// Returns the terminated state that `previous_pod` has for the container's run before the one that
-/// `status` describes.
-fn last_exit_in<'a>(previous_pod: &'a Value, status: &Value) -> Option<&'a Value> {
-    let previous = list(previous_pod, "/status/containerStatuses")
+/// Looks up how a container last exited in `old_pod`, an earlier version of its pod. `status` is
+/// the container's current status. Returns a state with the field `terminated`.
+fn last_exit_in<'a>(old_pod: &'a Value, status: &Value) -> Option<&'a Value> {
+    let old_status = json::list(old_pod, "/status/containerStatuses")
         .iter()
-        .find(|previous| previous["name"] == status["name"])?;
+        .find(|old_status| old_status["name"] == status["name"])?;
     let restarts = status["restartCount"].as_u64()?;
-    let previous_restarts = previous["restartCount"].as_u64()?;
+    let old_restarts = old_status["restartCount"].as_u64()?;
+    let restarts_since = restarts.checked_sub(old_restarts)?;
 
-    // While a container waits for its restart, `lastState` describes the run that has just ended.
-    let was_waiting = !previous["state"]["waiting"].is_null();
-    let state = match restarts.checked_sub(previous_restarts) {
-        // The container has restarted since, so its state back then is that of the previous run.
-        Some(1) if !was_waiting => &previous["state"],
-        Some(0 | 1) => &previous["lastState"],
+    let was_waiting = !old_status["state"]["waiting"].is_null();
+    let state = match restarts_since {
+        // The run that was current in `old_pod` is now the last one.
+        1 if !was_waiting => &old_status["state"],
+        // Either there was no restart, or the container was waiting for it, as in
+        // `CrashLoopBackOff`. In both cases, the last exit was in `lastState` already.
+        0 | 1 => &old_status["lastState"],
+        // After several restarts, `old_pod` knows nothing about the last exit.
         _ => return None,
     };
 

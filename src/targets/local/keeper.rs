@@ -118,14 +118,17 @@ fn try_run(
     status_pipe: &mut File,
 ) -> Result<ExitCode, KeeperFailure> {
     let single_user_reason = enter_user_namespace(keeper_arguments, status_pipe)?;
+    // So far the death of the outer process kills the keeper. From here on there will be things to
+    // clean up, so the keeper asks for a signal that it can wait for instead.
     let signals = block_signals()?;
     set_pdeathsig(OUTER_DEATH_SIGNAL)
         .map_err(failed_at(StartupStage::Start, "asking for word of the outer process"))?;
 
-    let (swept, failed) = run_directory::sweep(&keeper_arguments.base);
-    tracing::debug!(?swept, ?failed, "swept");
-    if keeper_arguments.sweep {
-        return Ok(report_sweep(&swept, &failed));
+    let (removed_directories, sweep_failures) = run_directory::sweep(&keeper_arguments.base);
+    tracing::debug!(swept = ?removed_directories, failed = ?sweep_failures, "swept");
+    let only_sweeps = keeper_arguments.sweep;
+    if only_sweeps {
+        return Ok(report_sweep(&removed_directories, &sweep_failures));
     }
 
     let directory = RunDirectory::create(&keeper_arguments.base)
@@ -133,7 +136,8 @@ fn try_run(
     let node_result =
         run_node(keeper_arguments, &single_user_reason, directory.path(), command_line, &signals);
 
-    // Clean up even if the node failed, but report the node's failure first.
+    // Clean up even if the node failed, but report the node's failure first. The leftovers are the
+    // files of interrupted image pulls.
     if let Err(error) = remove_leftovers() {
         eprintln!("redis-conformance: the cache of images cannot be cleaned up: {error}");
     }
@@ -143,8 +147,10 @@ fn try_run(
     Ok(ExitCode::from(node_exit_code))
 }
 
-/// Creates the user namespace and waits for its id maps. Returns the reason why only a single user
-/// is mapped, or an empty string if many are.
+/// Creates the user namespace and waits for its id maps, which decide which users exist in it.
+///
+/// Some machines allow only one user there. Returns the reason for that, or an empty string if
+/// there are many users.
 fn enter_user_namespace(
     keeper_arguments: &KeeperArguments,
     status_pipe: &mut File,
@@ -160,11 +166,13 @@ fn enter_user_namespace(
     // now, because there is nothing to clean up yet.
     set_pdeathsig(Signal::SIGKILL)
         .map_err(failed_at(StartupStage::Start, "asking to die with the outer process"))?;
-    if getppid() != Pid::from_raw(keeper_arguments.outer) {
+    // No signal comes for a death before that call, so check for it.
+    if outer_process_is_gone(keeper_arguments) {
         return Err(KeeperFailure::outer_process_gone());
     }
 
-    // The outer process now writes the id maps, and replies when it is done.
+    // The outer process now writes the id maps, and replies `mapped:REASON` when it is done. If it
+    // dies first, the pipe closes without a reply.
     status::write_status(status_pipe, &StartupStatus::Unshared);
     let mut reply = String::new();
     confirmation_pipe
@@ -174,6 +182,11 @@ fn enter_user_namespace(
         Some(reason) => Ok(reason.to_owned()),
         None => Err(KeeperFailure::outer_process_gone()),
     }
+}
+
+/// Whether the outer process has died. The kernel then gives the keeper another parent.
+fn outer_process_is_gone(keeper_arguments: &KeeperArguments) -> bool {
+    getppid() != Pid::from_raw(keeper_arguments.outer)
 }
 
 /// Blocks the signals that [`supervise`] waits for, and returns them.
@@ -201,9 +214,11 @@ fn run_node(
     command_line: &[OsString],
     signals: &SigSet,
 ) -> Result<u8, KeeperFailure> {
+    // The keeper stays where it is. Its next child, the node, is PID 1 of the new namespace.
     unshare(CloneFlags::CLONE_NEWPID)
         .map_err(failed_at(StartupStage::PidNamespace, "making a PID namespace"))?;
 
+    // With the keeper's start time, the node can tell it from a later process with the same PID.
     let keeper_started = process::read_start_time(Path::new("/proc/self/stat"))
         .map_err(failed_at(StartupStage::Start, "reading /proc/self/stat"))?;
     let node_arguments = this_node::NodeArguments {
@@ -216,8 +231,9 @@ fn run_node(
     };
     let mut node = spawn_node(&node_arguments, command_line)?;
 
-    // Checked after `set_pdeathsig`, so that an earlier death of the outer process is noticed too.
-    let outer_is_gone = getppid() != Pid::from_raw(keeper_arguments.outer);
+    // If the outer process died before the keeper asked for `OUTER_DEATH_SIGNAL`, that signal never
+    // comes. So check once more.
+    let outer_is_gone = outer_process_is_gone(keeper_arguments);
     supervise(&mut node, signals, outer_is_gone)
         .map_err(failed_at(StartupStage::Start, "waiting for the node"))
 }
@@ -309,6 +325,7 @@ fn wait_for_handler(node: Pid, signal: Signal) -> io::Result<()> {
 
     let poll = || async { Ok(poll_handler(&status_file, signal)) };
     let wait = Until::within(HANDLER_TIMEOUT).every(Duration::from_millis(5));
+    // `met` polls until `poll` returns `Look::Ready`.
     let result: Result<(), TimedOut> =
         runtime.block_on(wait.met(format!("the node to handle {signal}"), poll));
     if let Err(error) = result {

@@ -57,6 +57,7 @@ impl RunDirectory {
 
     /// Removes the directory and the cgroups that it lists.
     pub(super) fn remove(self) -> io::Result<()> {
+        // The lock is released last, or a sweep would take the directory for stale meanwhile.
         let result = remove_with_cgroups(&self.path);
         drop(self.lock);
         result
@@ -146,10 +147,11 @@ fn is_run_directory(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("run-"))
 }
 
-/// Whether a process holds the lock of a run directory, or that cannot be ruled out.
+/// Whether a process holds the lock of a run directory, or that cannot be ruled out. It tries to
+/// take the lock, and releases it at once.
 ///
-/// This never creates the lock file. A new file would make the removal fail if the directory's own
-/// run is removing it right now.
+/// Unlike [`lock_file`], this never creates the file. The directory's own run may have just removed
+/// it, and a new file would keep that run from removing the directory.
 fn may_be_locked(path: &Path) -> bool {
     match fs::File::open(path.join("lock")) {
         Ok(file) => Flock::lock(file, FlockArg::LockExclusiveNonblock).is_err(),
@@ -184,6 +186,7 @@ fn remove_with_cgroups(path: &Path) -> io::Result<()> {
     }
 
     match remove_directory(path) {
+        // Another run has removed the directory at the same time.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
@@ -213,6 +216,7 @@ fn remove_directory(path: &Path) -> io::Result<()> {
 /// Removes a cgroup with its children. It retries, because the kernel may report a cgroup as busy
 /// just after its last process has exited.
 pub(super) async fn remove_cgroup(path: &Path) -> Result<(), TimedOut> {
+    // `met` polls until the closure returns `Look::Ready`.
     Until::within(Duration::from_secs(5))
         .every(Duration::from_millis(5))
         .met(format!("{} to be empty", path.display()), || async {

@@ -21,11 +21,12 @@ use std::{
 };
 use tar::{Builder, EntryType};
 
-/// The folder for an image's programs. A program's name may lead out of it with `..`.
+/// The folder for an image's programs. A program's name may be a path relative to it, such as
+/// `../share/redis-server`.
 const BIN_FOLDER: &str = "/usr/local/bin";
 /// The path of BusyBox, to which all of its tools link.
 const BUSYBOX: &str = "/bin/busybox";
-/// The path of the program that several images have in common.
+/// The path to which [`Layer::split_off`] moves a program that several images have in common.
 const SHARED_PROGRAM: &str = "/usr/local/libexec/redis-conformance";
 
 const EXECUTABLE: ModeAndOwner = (0o755, 0, 0);
@@ -50,6 +51,14 @@ enum LayerEntry {
     Symlink(PathBuf),
 }
 
+/// The result of [`Layer::register_host_file`].
+struct RegisteredFile {
+    /// The file's index in `host_files`.
+    index: usize,
+    /// Whether the layer had no file with this content before.
+    is_new: bool,
+}
+
 impl Layer {
     /// Lays out an image, with all files of this machine that its programs need.
     ///
@@ -61,9 +70,8 @@ impl Layer {
 
         let mut scripts_with_interpreter = Vec::new();
         for (name, source) in &image.programs {
-            if let Some(interpreter) =
-                layer.add_program(&Path::new(BIN_FOLDER).join(name), source)?
-            {
+            let interpreter = layer.add_program(&Path::new(BIN_FOLDER).join(name), source)?;
+            if let Some(interpreter) = interpreter {
                 scripts_with_interpreter.push((source, interpreter));
             }
         }
@@ -87,13 +95,13 @@ impl Layer {
         Ok(layer)
     }
 
-    /// Moves a program into a new layer, and leaves symbolic links to it in this one. Returns
-    /// `None` if this layer lacks the program.
+    /// Moves a program into a new layer, which several images can then share, and leaves symbolic
+    /// links to it in this one. Returns `None` if this layer lacks the program.
     pub(super) fn split_off(&mut self, program: &Path) -> Result<Option<Self>, ArchiveError> {
-        let next_index = self.host_files.len();
-        let index = self.register_host_file(program)?;
-        let was_absent = index == next_index;
-        if was_absent {
+        // Registering finds the program by its content. If it is new, no entry refers to it, so it
+        // is never written.
+        let RegisteredFile { index, is_new } = self.register_host_file(program)?;
+        if is_new {
             return Ok(None);
         }
 
@@ -104,7 +112,7 @@ impl Layer {
         }
 
         let mut shared = Self::default();
-        let shared_index = shared.register_host_file(program)?;
+        let shared_index = shared.register_host_file(program)?.index;
         shared.insert(Path::new(SHARED_PROGRAM), LayerEntry::HostFile(shared_index));
         Ok(Some(shared))
     }
@@ -137,12 +145,11 @@ impl Layer {
         destination: &Path,
         source: &Path,
     ) -> Result<Option<PathBuf>, ArchiveError> {
-        let next_index = self.host_files.len();
-        let index = self.register_host_file(source)?;
+        let RegisteredFile { index, is_new } = self.register_host_file(source)?;
         self.insert_if_absent(destination, LayerEntry::HostFile(index));
 
-        let was_added_before = index < next_index;
-        if was_added_before {
+        // The same program may have several names. Its needs were handled under the first one.
+        if !is_new {
             return Ok(None);
         }
 
@@ -194,24 +201,23 @@ impl Layer {
 
     /// Adds a file at the path that it has on this machine.
     fn add_host_file(&mut self, path: &Path) -> Result<(), ArchiveError> {
-        let index = self.register_host_file(path)?;
+        let index = self.register_host_file(path)?.index;
         self.insert_if_absent(path, LayerEntry::HostFile(index));
         Ok(())
     }
 
-    /// Returns the index of a file in `host_files`. Appends the file unless one with the same
-    /// content is already there.
-    fn register_host_file(&mut self, path: &Path) -> Result<usize, ArchiveError> {
+    /// Appends a file to `host_files`, unless one with the same content is already there.
+    fn register_host_file(&mut self, path: &Path) -> Result<RegisteredFile, ArchiveError> {
         let unreadable = |cause| ArchiveError::Unreadable { path: path.to_path_buf(), cause };
         let file = ProgramFile::open(path).map_err(unreadable)?;
         for (index, known) in self.host_files.iter().enumerate() {
             if known.has_same_content(&file).map_err(unreadable)? {
-                return Ok(index);
+                return Ok(RegisteredFile { index, is_new: false });
             }
         }
 
         self.host_files.push(file);
-        Ok(self.host_files.len() - 1)
+        Ok(RegisteredFile { index: self.host_files.len() - 1, is_new: true })
     }
 
     fn add_symlink(&mut self, path: &Path, target: impl Into<PathBuf>) {
@@ -263,7 +269,8 @@ impl Layer {
                 }
                 LayerEntry::HostFile(index) => {
                     if let Some(first_path) = first_paths.get(index) {
-                        // With a hard link, a program can tell by which name it was started.
+                        // The content is already in the archive, so link to it. With a hard link,
+                        // a program can still tell by which name it was started.
                         let mut header = tar_header(EntryType::Link, EXECUTABLE, 0);
                         tar.append_link(&mut header, path, first_path)?;
                     } else {

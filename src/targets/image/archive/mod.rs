@@ -118,9 +118,12 @@ pub(in crate::targets) struct ArchiveContents {
     name: String,
     /// The digest of the configuration.
     id: String,
-    /// The lower layer, if the image has a program in common with other images. Set it to `None` to
-    /// leave it out of the archive; the manifest still names it.
+    /// The layer with the program that this image has in common with others, if there is one.
+    ///
+    /// A caller sets this to `None` if the cluster already has that layer. The archive then leaves
+    /// out its content, but the manifest still names it.
     pub(in crate::targets) shared_layer: Option<DigestedLayer>,
+    /// The layer with all other files of the image. It lies on top of the shared one.
     layer: DigestedLayer,
     /// The archive's other files, by path.
     files: BTreeMap<String, Vec<u8>>,
@@ -135,6 +138,7 @@ pub(in crate::targets) struct DigestedLayer {
 
 impl DigestedLayer {
     fn new(layer: Layer) -> io::Result<Self> {
+        // The bytes are discarded here; only their digest and length are needed.
         let mut writer = DigestingWriter::new(io::sink());
         layer.write(&mut writer)?;
         Ok(Self { layer, blob: writer.finish() })
@@ -147,6 +151,8 @@ impl DigestedLayer {
 
     /// Appends the layer to a tar archive. Fails if its content no longer matches the digest.
     fn append_to(&self, archive: &mut impl Write) -> io::Result<()> {
+        // The entry is written by hand, because `tar::Builder` wants to read the content, and a
+        // layer can only write it.
         let mut header = tar_header(EntryType::Regular, DEFAULT_FILE, self.blob.length);
         header.set_path(self.blob.path())?;
         header.set_cksum();
@@ -205,14 +211,14 @@ impl ArchiveContents {
         }
 
         let mut layer = Layer::from_image(image, busybox)?;
-        let lower_layer = match shared_program {
+        let shared_layer = match shared_program {
             Some(program) => layer.split_off(program)?,
             None => None,
         };
-        let lower_layer = lower_layer.map(DigestedLayer::new).transpose().map_err(unwritable)?;
+        let shared_layer = shared_layer.map(DigestedLayer::new).transpose().map_err(unwritable)?;
         let layer = DigestedLayer::new(layer).map_err(unwritable)?;
         let layer_blobs: Vec<&Blob> =
-            lower_layer.iter().chain([&layer]).map(|digested| &digested.blob).collect();
+            shared_layer.iter().chain([&layer]).map(|digested| &digested.blob).collect();
 
         let mut files = BTreeMap::new();
         let config = add_blob(&mut files, &configuration(image, &names, &layer_blobs));
@@ -230,7 +236,7 @@ impl ArchiveContents {
             file: file.to_path_buf(),
             name: names.full,
             id: config.digest(),
-            shared_layer: lower_layer,
+            shared_layer,
             layer,
             files,
         })

@@ -29,8 +29,8 @@ pub(super) const NAME: &str = "docker-entrypoint.sh";
 /// An image with this file has the entry point of Redis 8 and later.
 pub(super) const SINCE_8_MARKER: &str = "/usr/local/share/entrypoint-since-8";
 
-/// An image with this file imitates a Redis before 6.2: any argument switches the built-in save
-/// points off, and Sentinel accepts host names.
+/// An image with this file imitates a Redis before 6.2. Such a server takes no snapshots by default
+/// once it is given any argument, and its Sentinel accepts host names.
 pub(super) const BEFORE_6_2_MARKER: &str = "/usr/local/share/save-points-before-6.2";
 
 /// An image with this file imitates a Redis before 7: any `bind` turns protected mode off.
@@ -100,8 +100,8 @@ fn is_option_or_config_file(argument: &OsStr) -> bool {
     argument.as_bytes().starts_with(b"-") || argument.as_bytes().ends_with(b".conf")
 }
 
-/// Gives the server's files to the user `redis` and switches to that user, if the official entry
-/// point does so for this command.
+/// Makes the user `redis` the owner of the server's files and switches to that user, if the
+/// official entry point does so for this command.
 fn drop_root(command: &[OsString]) -> io::Result<()> {
     if Path::new(SINCE_8_MARKER).exists() {
         let drops_root = since_8::prepare(command)?;
@@ -137,15 +137,16 @@ pub(super) fn exec_server(name: &str, user_arguments: &[OsString]) -> ExitCode {
         && is_sentinel(name, user_arguments)
         && let Some(config) = config_file(user_arguments)
     {
+        // This rewrites the config file. A failure is only printed, because Sentinel must write the
+        // file too, and then exits with its own message.
         if let Err(error) = old_sentinel::resolve_masters(config) {
-            // Sentinel needs to write the file too, and exits with its own message.
             eprintln!("{}: {error}", config.display());
         }
         arguments.extend(["--sentinel", "resolve-hostnames", "yes"].map(OsString::from));
     }
 
-    // This is the path that `REAL_SERVER` and `REAL_SENTINEL` name, but without `..`,
-    // so that it reads well in the output of `ps`.
+    // The stand-in keeps the real server in `/usr/local/share`. The parent module's `REAL_SERVER`
+    // names the same file through `..`, which would be harder to read in the output of `ps`.
     let program = Path::new("/usr/local/share").join(name);
     let error = Command::new(program).arg0(name).args(arguments).exec();
     report_exec_error(name.as_ref(), &error)
@@ -155,13 +156,16 @@ pub(super) fn exec_server(name: &str, user_arguments: &[OsString]) -> ExitCode {
 /// from that of this machine.
 fn with_image_defaults(name: &str, user_arguments: &[OsString]) -> Vec<OsString> {
     let mut arguments = user_arguments.to_vec();
-    let has_no_save_points = Path::new(BEFORE_6_2_MARKER).exists() && !user_arguments.is_empty();
-
+    // The official image has protected mode off by default.
     if let Some(index) = index_for_default(name, user_arguments, "protected-mode") {
         insert_option(&mut arguments, index, "protected-mode", "no");
     }
+
+    // Before 6.2, even `redis-server --port 6380` drops the default schedule of snapshots.
+    let snapshots_default_to_off =
+        Path::new(BEFORE_6_2_MARKER).exists() && !user_arguments.is_empty();
     if let Some(index) = index_for_default(name, user_arguments, "save")
-        && has_no_save_points
+        && snapshots_default_to_off
     {
         insert_option(&mut arguments, index, "save", "");
     }
@@ -186,12 +190,14 @@ fn index_for_default(name: &str, arguments: &[OsString], setting: &str) -> Optio
         return None;
     }
 
-    // The default goes first, but a config file must stay the first argument.
+    // The default goes first, so that later options override it. But a config file must stay the
+    // first argument. A default after the file would override the file, so it is then added only if
+    // the file lacks the setting.
     match first {
         None => Some(0),
         Some(option) if option.starts_with(b"--") => Some(0),
-        // A config file on standard input cannot be inspected. The image's default would come
-        // first there as well.
+        // `-` stands for a config file on standard input, which cannot be inspected. The default is
+        // then always added, because the image's default would come first there as well.
         Some(b"-") => Some(1),
         Some(_) if file_has_setting(Path::new(&arguments[0]), setting, MAX_INCLUDE_DEPTH) => None,
         Some(_) => Some(1),
@@ -203,6 +209,10 @@ fn is_sentinel(name: &str, arguments: &[OsString]) -> bool {
 }
 
 /// Whether a server before Redis 7 would accept other hosts only because it has a `bind`.
+///
+/// With `protected-mode yes`, `bind 0.0.0.0` and no password, such a server accepts them, while a
+/// newer one refuses them. If `protected-mode` is not set at all, [`with_image_defaults`] has
+/// already turned it off.
 fn is_open_by_bind(arguments: &[OsString]) -> bool {
     has_setting(arguments, "protected-mode")
         && has_setting(arguments, "bind")

@@ -1,7 +1,8 @@
 //! Imitates the entry point of the official image for Redis 8 and later, when a Redis of this
 //! machine runs in place of that image.
 //!
-//! That entry point drops root only if the container has the capabilities for that. It changes
+//! That entry point switches from root to the user `redis` only if the container has the Linux
+//! capabilities for that. It changes
 //! permissions only in folders that hold nothing but the server's own files.
 
 use super::{REDIS_UID, has_several_users, redis_group};
@@ -33,8 +34,11 @@ const CAP_SETUID: u64 = 1 << 7;
 
 const SKIP_FIX_HINT: &str = "Use SKIP_FIX_PERMS=1 to skip permission changes.";
 
-/// Gives the user `redis` the access to the server's files that it lacks. Returns whether the
-/// server must then run as `redis`.
+/// Gives the user `redis` any access to the server's files that it lacks. Returns whether the
+/// caller must then switch to that user.
+///
+/// As in the official image, the variable `SKIP_DROP_PRIVS` turns off both, and `SKIP_FIX_PERMS`
+/// only the changes to files.
 pub(super) fn prepare(command: &[OsString]) -> io::Result<bool> {
     let Some((program, arguments)) = command.split_first() else { return Ok(false) };
     let Some(is_sentinel) = starts_sentinel(Path::new(program), arguments) else {
@@ -54,6 +58,7 @@ pub(super) fn prepare(command: &[OsString]) -> io::Result<bool> {
     if let Some(config) = arguments.first()
         && !config.as_bytes().starts_with(b"-")
     {
+        // Sentinel saves its state in its config file.
         let needed_bits = if is_sentinel { READ | WRITE } else { READ };
         fix_config_permissions(Path::new(config), group, needed_bits)?;
     }
@@ -81,6 +86,8 @@ fn can_drop_root() -> io::Result<bool> {
     }
 
     let status = fs::read_to_string("/proc/self/status")?;
+    // `CapBnd` is the set of capabilities that this process may have, as a hexadecimal bit mask. If
+    // the line is missing, the needed ones are assumed to be there.
     let bounding_set = status
         .lines()
         .find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());

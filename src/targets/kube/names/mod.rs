@@ -35,9 +35,11 @@ const MIN_HASH_DIGITS: usize = 8;
 /// The label that follows the namespace in the host name of a Service.
 const SERVICE_DOMAIN: &str = ".svc";
 
-/// The cluster's own namespaces. Objects that the manifests put into one go to a renamed copy. A
-/// reference to one is not rewritten, because it means the real namespace, as for the cluster's
-/// DNS.
+/// The cluster's own namespaces, which never count as declared.
+///
+/// An object that the manifests put into `kube-system` goes to a copy such as `kube-system-121f-7`.
+/// A reference such as `kube-dns.kube-system.svc` stays as it is, because it means the real
+/// namespace.
 const SYSTEM_NAMESPACES: &[&str] = &["kube-node-lease", "kube-public", "kube-system"];
 
 /// The cluster-scoped kinds whose objects are renamed. All fields that refer to them are known.
@@ -64,9 +66,9 @@ const RENAMED_KINDS: &[&str] = &[
 
 /// Translates the names of one scenario on a shared cluster.
 ///
-/// [`NameTranslator::to_manifest_names`] reverses [`NameTranslator::to_cluster_names`], unless the
-/// original object already uses the scenario's cluster names or labels. An empty map of labels
-/// counts as no labels.
+/// Translating an object to the cluster and back gives the original, with two exceptions. An object
+/// that already used the scenario's cluster names or labels may come back changed, and an empty map
+/// of labels may come back absent.
 #[derive(Debug)]
 pub(super) struct NameTranslator {
     /// Makes this scenario's names unique, for example `121f-7`.
@@ -113,6 +115,9 @@ impl NameTranslator {
 
     /// Returns the name of a namespace on the cluster. A valid DNS label stays valid, and distinct
     /// names stay distinct.
+    ///
+    /// The pair of names is remembered, so that live objects can be translated back. That does not
+    /// declare the namespace.
     pub(super) fn namespace(&self, name: &str) -> String {
         self.register(NAMESPACE, name, ReferenceHandling::Unchanged)
     }
@@ -195,11 +200,12 @@ impl NameTranslator {
         Translation::new(&table, NameDirection::ToManifest, &key).translate_object(object)
     }
 
-    /// Whether the scenario may see a cluster-scoped object, which it may unless the object belongs
-    /// only to other scenarios.
+    /// Whether the scenario may see a cluster-scoped object. It sees the objects that no scenario
+    /// has labelled, and those whose names it knows.
     ///
-    /// The scenario label alone does not decide that: several scenarios can share an object that is
-    /// not renamed, and it has the labels of the last scenario that applied it.
+    /// Comparing the scenario label would not do. For example, two scenarios may apply the same
+    /// CustomResourceDefinition, which is not renamed. It then has the labels of the later one, and
+    /// both must see it.
     pub(super) fn is_visible(&self, object: &Value) -> bool {
         let ObjectKey { kind, name, .. } = key(object);
         let belongs_to_cluster = object["metadata"]["labels"][SCENARIO_LABEL].is_null();
@@ -249,9 +255,11 @@ impl NameTranslator {
         }
 
         let gets_labels = if key.kind == NAMESPACE {
+            // The namespace of `--namespace` belongs to the user. All others are the scenario's.
             self.fixed_namespace.is_none()
         } else {
-            // An undeclared cluster-scoped object does not belong to the scenario.
+            // This finds only the cluster-scoped objects that the scenario has declared. A
+            // namespaced object needs no labels, because its namespace has them.
             table.name(NameDirection::ToCluster, &key.kind, &key.name).is_some()
         };
         if gets_labels { pointers } else { Vec::new() }
@@ -276,6 +284,7 @@ impl NameTranslator {
     }
 
     /// Adds a name to the table unless it is there already, and returns its name on the cluster.
+    /// With [`ReferenceHandling::Rewritten`], the name also becomes declared.
     fn register(&self, kind: &str, name: &str, references: ReferenceHandling) -> String {
         let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
         let names = table.by_kind.entry(kind.to_owned()).or_default();
@@ -307,9 +316,9 @@ enum NameDirection {
 /// The effect that registering a name has on the references to it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReferenceHandling {
-    /// They are rewritten from now on.
+    /// The name becomes declared, so references to it are rewritten from now on.
     Rewritten,
-    /// They are treated as before.
+    /// The name stays declared or undeclared, as it was. A new name is undeclared.
     Unchanged,
 }
 
@@ -323,10 +332,11 @@ struct NameTable {
 #[derive(Debug)]
 struct NameEntry {
     cluster_name: String,
-    /// Whether references to the object are rewritten for the cluster.
+    /// Whether the name is declared. Only then are references to it rewritten for the cluster.
     is_declared: bool,
-    /// Whether the cluster name can be replaced in messages. A name with the scenario's suffix
-    /// cannot mean anything else, but the namespace of `--namespace` may be called `redis`.
+    /// Whether the cluster name may be replaced wherever a message has it. `mcp-121f-7` cannot mean
+    /// anything else. But with `--namespace redis`, the word `redis` in a message may just as well
+    /// be a container.
     is_unique: bool,
 }
 
@@ -352,7 +362,8 @@ impl NameTable {
     /// or the namespace is not declared.
     fn short_host_on_cluster(&self, host: &str) -> Option<String> {
         let (service, namespace) = host.rsplit_once('.')?;
-        // `redis.other.svc` is a Service in `other`, even if a namespace `svc` is declared.
+        // `redis.other.svc` is the Service `redis` in `other`. If the manifests have a namespace
+        // called `svc`, it must not be read as a Service `redis.other` in that namespace.
         let is_long_form = namespace == "svc" && service.contains('.');
         if service.is_empty() || is_long_form {
             return None;
@@ -383,19 +394,22 @@ impl NameTable {
                 translated.push_str(&text[copied_until..start]);
                 translated.push_str(&namespace);
                 copied_until = end;
-                // Skip the `.svc`, so that `.mcp.svc.svc` has one namespace in both directions.
+                // Skip the `.svc`. In `a.mcp.svc.svc`, the first `svc` would otherwise be renamed
+                // too, if the manifests have a namespace called `svc`.
                 position = end + SERVICE_DOMAIN.len();
             }
         }
 
+        let has_replaced = copied_until > 0;
         translated.push_str(&text[copied_until..]);
-        (copied_until > 0).then_some(translated)
+        has_replaced.then_some(translated)
     }
 
     /// Replaces the cluster names in a message with the names in the manifests. Returns `None` if
     /// the message has no such name.
     fn translate_message(&self, message: &str) -> Option<String> {
-        // All these names end in the suffix, so none is a prefix of another.
+        // The order of the candidates does not matter. Each ends in the scenario's suffix, so
+        // `mcp-121f-7` cannot match the start of `mcp-dev-121f-7`.
         let mut candidates = Vec::new();
         for (manifest_name, entry) in self.by_kind.values().flatten() {
             let is_renamed = entry.cluster_name != *manifest_name;
@@ -460,7 +474,8 @@ impl<'a> Translation<'a> {
         let mut object = object.json;
 
         for (kind, pattern, field) in FIELDS {
-            if kind.is_empty() || *kind == self.key.kind {
+            let is_for_all_kinds = kind.is_empty();
+            if is_for_all_kinds || *kind == self.key.kind {
                 self.translate_matches(&mut object, "", pattern, *field);
             }
         }
@@ -503,7 +518,8 @@ impl<'a> Translation<'a> {
                 rewrite(value.get_mut("namespace"), translate_namespace);
             }
             NameField::Expression => {
-                if value["key"] == METADATA_NAME {
+                let selects_namespaces_by_name = value["key"] == METADATA_NAME;
+                if selects_namespaces_by_name {
                     self.translate_matches(value, path, "/values/*", NameField::Name(NAMESPACE));
                 }
             }
@@ -515,6 +531,7 @@ impl<'a> Translation<'a> {
                     self.rewritten.push(format!("{}, {path}", self.key));
                 }
             }
+            // Unlike in `Text`, a rewrite in a Secret is not reported to the user.
             NameField::Secret => {
                 rewrite(Some(value), |text| table.translate_hosts(direction, text));
             }
@@ -607,12 +624,14 @@ fn label_pointer(metadata: &str, label: &str) -> String {
     pointer::join(&format!("{metadata}/labels"), label)
 }
 
-/// Whether the DNS label between `before` and `after` is the namespace in a Service's host name.
+/// Whether the DNS label between `before` and `after` is the namespace in a Service's host name, as
+/// `mcp` is in `redis.mcp.svc`.
 fn is_namespace_of_host(before: &str, after: &str) -> bool {
     if !starts_with_word(after, SERVICE_DOMAIN) {
         return false;
     }
-    // A script may keep `<namespace>.svc.cluster.local` in a variable and add the Service later.
+    // The Service's name and its dot may be missing: a script may set
+    // `DOMAIN=mcp.svc.cluster.local`, and add the Service later.
     let has_cluster_domain = after[SERVICE_DOMAIN.len()..].starts_with(".cluster.");
     before.ends_with('.') || has_cluster_domain
 }

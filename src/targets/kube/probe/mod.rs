@@ -47,6 +47,9 @@ fn failure_message(error: TargetError) -> String {
 }
 
 /// Returns the verdict of a cached probe, or an error if the probe itself failed.
+///
+/// An [`EnforcementCheck`] is a `Result` whose value is a [`ProbeVerdict`], and whose error says
+/// why the probe could not be run to its end.
 pub(super) fn probe_verdict(outcome: EnforcementCheck) -> Result<ProbeVerdict, TargetError> {
     outcome
         .map_err(|reason| cluster_failure("trying what the cluster carries out", anyhow!(reason)))
@@ -68,10 +71,13 @@ pub(super) fn enforcement_remark(outcome: EnforcementCheck) -> Option<String> {
 
 /// Checks whether a canary pod is ready. The inner error says why it never will be.
 fn poll_canary_ready(pod: &Value) -> Look<Result<(), String>> {
+    // `Look::Ready` ends the polling, here also for a pod that has failed.
     if let Some(reason) = image_pull_error(pod) {
         return Look::Ready(Err(format!("the cluster cannot have its image: {reason}")));
     }
     match ContainerStatus::first_main(pod).state {
+        // A canary should keep running. It exits, for example, if its image has an older version
+        // of this program, which lacks the subcommand.
         ended @ ContainerState::Terminated(_) => {
             Look::Ready(Err(format!("it has {ended}; the client image must be of this version")))
         }
@@ -89,8 +95,8 @@ fn poll_exit(pod: &Value) -> Look<(String, i32)> {
 }
 
 impl Cluster {
-    /// Returns whether the cluster enforces memory limits and `runAsUser`. If the probe fails or is
-    /// cancelled, the next call tries again.
+    /// Returns whether the cluster enforces memory limits and `runAsUser`. The first call runs the
+    /// probe pod. If that fails or is cancelled, the next call tries again.
     pub(super) async fn probe_results(&self) -> Result<ProbeResults, TargetError> {
         self.probe_results.get_or_try_init(|| self.run_probe_pod()).await.cloned()
     }
@@ -162,7 +168,8 @@ fn judge(exit_reason: &str, exit_code: i32, log: &str) -> ProbeResults {
         Err(format!("a pod with runAsUser {PROBE_USER} says {first_line:?}"))
     };
 
-    // The kernel may kill the process without the kubelet seeing why.
+    // The kubelet may miss that the kernel killed the process for its memory. The reason is then
+    // not `OOMKilled`, and only the exit code shows the kill.
     let memory_verdict = if exit_reason == "OOMKilled" || exit_code == EXIT_KILLED {
         Ok(())
     } else {

@@ -42,9 +42,12 @@ impl ManagedCluster {
     /// Loads an image of this machine's Docker into the nodes, and pulls it first if necessary. The
     /// inner error says why it cannot be pulled.
     pub(super) async fn load_from_docker(&self, image: &str) -> anyhow::Result<Result<(), String>> {
-        let name = BuiltImage::name_of(image);
-        let reference = ImageRef::parse(&name);
-        // An archive cannot carry a digest as its name, so the nodes pull such an image themselves.
+        // The name in Docker differs from `image` only for an image that a Compose file builds.
+        let docker_name = BuiltImage::name_of(image);
+        let reference = ImageRef::parse(&docker_name);
+
+        // An archive cannot carry a name such as `redis@sha256:…`, so the nodes must pull that
+        // image themselves. That is an error only if the config file forbids asking its registry.
         if reference.digest.is_some() {
             return match self.supplier.digest_error(image) {
                 Some(reason) => Ok(Err(reason)),
@@ -60,17 +63,25 @@ impl ManagedCluster {
         let platform = self.docker.run(&print_platform, QUICK_COMMAND_TIMEOUT).await?;
         let platform = platform.trim();
 
-        // The nodes get the image for one platform, which has an ID of its own. A Docker that lacks
-        // `--platform` saves all platforms, so the ID of the whole image applies.
-        let inspect =
-            ["image", "inspect", "--platform", platform, "--format", "{{.ID}}", name.as_str()];
+        // The nodes get the image for one platform, which has an ID of its own. On an older Docker
+        // without `--platform`, this command fails. That Docker saves all platforms, so the ID of
+        // the whole image applies.
+        let inspect = [
+            "image",
+            "inspect",
+            "--platform",
+            platform,
+            "--format",
+            "{{.ID}}",
+            docker_name.as_str(),
+        ];
         let platform_image_id =
             self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await.unwrap_or(image_id);
 
         if !self.is_on_all_nodes(&reference.full(), platform_image_id.trim()).await {
             let folder = tempfile::tempdir()?;
             let archive = folder.path().join("image.tar").display().to_string();
-            self.save(&name, platform, &archive).await?;
+            self.save(&docker_name, platform, &archive).await?;
             self.import(&archive).await?;
         }
         Ok(Ok(()))
@@ -78,14 +89,17 @@ impl ManagedCluster {
 
     /// Writes a stand-in to an archive under the name `image`, and loads it into the nodes.
     ///
-    /// Most stand-ins contain this program's executable. That layer goes to the nodes once, with
-    /// the image of the client pods, and later archives leave it out if the tool allows that.
+    /// Most stand-ins have a layer in common, which contains this program's executable. That layer
+    /// goes to the nodes once, with the image of the client pods. Later archives leave it out if
+    /// the cluster accepts that, as kind does.
     pub(super) async fn load_stand_in(
         &self,
         image: &str,
         mut stand_in: Image,
     ) -> anyhow::Result<()> {
-        // Probes and scripts expect a well-known public image to have a shell, so add BusyBox.
+        // Probes and scripts expect a well-known public image, such as `redis`, to have a shell.
+        // `add_tools` returns the path of BusyBox for the archive. If this machine has no BusyBox,
+        // it adds the machine's own tools to `stand_in` instead.
         let busybox = if Programs::is_published(image) { add_tools(&mut stand_in) } else { None };
 
         let folder = tempfile::tempdir()?;
@@ -99,21 +113,22 @@ impl ManagedCluster {
         })
         .await??;
 
-        let own_layer = contents.shared_layer.as_ref().map(DigestedLayer::digest);
-        if self.tool.takes_partial_archives && own_layer == self.images().own_layer {
+        let program_layer = contents.shared_layer.as_ref().map(DigestedLayer::digest);
+        // Leave the layer out if the nodes have it already.
+        if self.tool.takes_partial_archives && program_layer == self.images().own_layer {
             contents.shared_layer = None;
         }
         let archived = spawn_blocking(move || contents.write()).await??;
 
         self.load(&archive, &archived).await?;
-        if own_layer.is_some() {
-            self.images().own_layer = own_layer;
+        if program_layer.is_some() {
+            self.images().own_layer = program_layer;
         }
         Ok(())
     }
 
-    /// Tags the image with this program's Linux build as `image`, and builds it first if Docker
-    /// lacks it.
+    /// Gives the name `image` to the Docker image that contains this program, built for Linux.
+    /// Builds that image first if Docker lacks it.
     pub(super) async fn tag_linux_build(&self, image: &str) -> anyhow::Result<()> {
         let linux_build = format!("{NODE_IMAGE}:{VERSION}");
         if !self.docker_has_image(&linux_build).await? {
@@ -137,8 +152,8 @@ impl ManagedCluster {
         &self,
         image: &str,
     ) -> anyhow::Result<Result<String, String>> {
-        let name = BuiltImage::name_of(image);
-        let inspect = ["image", "inspect", "--format", "{{.ID}}", name.as_str()];
+        let docker_name = BuiltImage::name_of(image);
+        let inspect = ["image", "inspect", "--format", "{{.ID}}", docker_name.as_str()];
         match self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await {
             Ok(id) => return Ok(Ok(id)),
             Err(error) if Docker::lacks_image(&error.to_string()) => {}
@@ -153,8 +168,10 @@ impl ManagedCluster {
         }
     }
 
-    /// Writes Docker's image for one platform to `archive`. With Docker's containerd store, the
-    /// image's index also names platforms that are not on this machine.
+    /// Writes Docker's image for one platform to `archive`.
+    ///
+    /// The platform is named because, with Docker's containerd store, an image may also list
+    /// platforms whose layers are not on this machine.
     async fn save(&self, image: &str, platform: &str, archive: &str) -> anyhow::Result<()> {
         let save_platform = ["save", "--platform", platform, "--output", archive, image];
         if let Err(error) = self.docker.run(&save_platform, LOAD_TIMEOUT).await {
@@ -182,7 +199,8 @@ impl ManagedCluster {
         }
         let nodes = self.nodes().await.unwrap_or_default();
         let answers = join_all(nodes.iter().map(|node| self.is_on_node(node, name, id))).await;
-        !answers.is_empty() && !answers.contains(&false)
+        let has_nodes = !answers.is_empty();
+        has_nodes && answers.into_iter().all(|has_image| has_image)
     }
 
     async fn is_on_node(&self, node: &str, name: &str, id: &str) -> bool {
@@ -193,8 +211,10 @@ impl ManagedCluster {
         manifest.is_ok_and(|manifest| manifest.contains(id))
     }
 
-    /// Imports one image at a time, on one node per core. More imports stall the API server, and
-    /// with it running scenarios.
+    /// Imports an archive on all nodes.
+    ///
+    /// Only one archive is imported at a time, and on only as many nodes at once as this machine
+    /// has cores. More imports would stall the API server, and with it the running scenarios.
     async fn import(&self, archive: &str) -> anyhow::Result<()> {
         static IMPORT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
         let _guard = IMPORT_LOCK.lock().await;
@@ -206,8 +226,9 @@ impl ManagedCluster {
 
     /// Pipes an archive straight into a node's containerd.
     ///
-    /// `kind load` takes twice the processor time. `k3d image import` feeds all nodes from one
-    /// stream, may close it early, and only logs the failure.
+    /// The tools' own commands are avoided. `kind load` takes twice the processor time.
+    /// `k3d image import` feeds all nodes from one stream, may close it early, and only logs the
+    /// failure.
     async fn import_on(&self, node: &str, archive: &str) -> anyhow::Result<String> {
         let input = File::open(archive).with_context(|| format!("{archive} cannot be read"))?;
         let import = ["exec", "-i", node, "sh", "-c", IMPORT_SCRIPT];

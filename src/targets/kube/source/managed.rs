@@ -1,9 +1,8 @@
 //! Creates and deletes clusters with kind or k3d. Their nodes are containers in this machine's
 //! Docker.
 //!
-//! Before a cluster is created, its deletion is recorded as pending in the run's journal, so that
-//! the command `clean` can delete it if the run is killed. A stand-in is an image that is assembled
-//! from programs of this machine.
+//! Before a cluster is created, its deletion is recorded as pending in the run's journal. That is a
+//! file from which the command `clean` learns what to undo if the run is killed.
 
 use super::tools::{
     ClusterToolSpec, K3D, KIND, KIND_NODE_REPOSITORY, MIRRORED_NODE_IMAGE, expand_arguments,
@@ -75,18 +74,21 @@ pub struct ManagedCluster {
     program: HostProgram,
     pub(super) docker: HostProgram,
     host: Arc<dyn Host>,
+    /// Pulls images from the registries that the config file allows.
     pub(super) supplier: Arc<ImageSupplier>,
     name: String,
     /// Whether the cluster is kept after the run.
     keep: bool,
     /// The folder for the tool's configuration file and the kubeconfig.
     folder: PathBuf,
+    /// The number of this machine's processor cores.
     pub(super) cores: usize,
+    /// Whether a new cluster gets only [`SMALL_CLUSTER_WORKERS`] workers.
     has_few_nodes: bool,
     /// The nodes that are paused for the rest of the run.
     paused: Mutex<Vec<String>>,
     pub(super) images: Mutex<LoadedImages>,
-    /// The journal entry for the cluster's deletion, if this run has to delete it.
+    /// The id of the journal entry for the cluster's deletion, if this run has to delete it.
     deletion_id: Mutex<Option<Debt>>,
 }
 
@@ -188,8 +190,10 @@ impl ManagedCluster {
         self.folder.join("kubeconfig")
     }
 
-    /// Returns the image for the nodes, or `None` if kind should use its default.
+    /// Returns the image for the nodes, or `None` if kind should use its default. Prints a note if
+    /// the registry settings force another image.
     async fn node_image(&self) -> anyhow::Result<Option<String>> {
+        // The configuration of k3d names the image. The rest of this function is for kind.
         let configured = self.tool.config.lines().find_map(|line| line.strip_prefix("image: "));
         if let Some(image) = configured {
             return Ok(Some(image.to_owned()));
@@ -197,10 +201,13 @@ impl ManagedCluster {
         if let Some(image) = self.host.variable(NODE_IMAGE_VARIABLE) {
             return Ok(Some(image));
         }
-        if !self.supplier.is_redirected(KIND_NODE_REPOSITORY) {
+        let may_ask_docker_hub = !self.supplier.is_redirected(KIND_NODE_REPOSITORY);
+        if may_ask_docker_hub {
             return Ok(None);
         }
 
+        // The user has configured a registry mirror, or no registry at all. kind's default image is
+        // named by a digest, which only Docker Hub can serve, so another image must be chosen.
         let pulled =
             if self.supplier.is_offline() { self.pulled_node_image().await? } else { None };
         let image = pulled.unwrap_or_else(|| MIRRORED_NODE_IMAGE.to_owned());
@@ -252,6 +259,7 @@ impl ManagedCluster {
         let mut arguments = expand_arguments(self.tool.create, &self.name, &paths);
         let created = if let Some(image) = &node_image {
             arguments.extend(["--image", image]);
+            // With the locked journal as its stdin, the tool makes `clean` wait until it has ended.
             self.program.run_with_stdin(journal.share_lock()?, &arguments, CREATE_TIMEOUT).await
         } else {
             self.create_after_pull(journal, &arguments).await
@@ -264,17 +272,18 @@ impl ManagedCluster {
         self.set_up().await
     }
 
-    /// Runs kind with its default node image. kind pulls that first, which does not count against
-    /// the timeout.
+    /// Runs kind with its default node image. kind pulls that first, which may take hours, so
+    /// [`CREATE_TIMEOUT`] starts only when the pull is over.
     async fn create_after_pull(
         &self,
         journal: &Journal,
         arguments: &[&str],
     ) -> anyhow::Result<String> {
         let is_first_pull = !self.docker_has_image(KIND_NODE_REPOSITORY).await?;
-        let timeout = async {
-            // The pull is over when the first node container appears.
+        let creation_deadline = async {
+            // The user sees the pull as in progress until this guard is dropped.
             let pull_progress = is_first_pull.then(|| self.supplier.announce(KIND_NODE_REPOSITORY));
+            // The pull is over when the first node container appears. Until then, listing fails.
             while self.nodes().await.is_err() {
                 pause(NODE_POLL_INTERVAL).await;
             }
@@ -285,7 +294,7 @@ impl ManagedCluster {
 
         tokio::select! {
             created = self.program.run_with_stdin(journal.share_lock()?, arguments, PULL_TIMEOUT) => created,
-            () = timeout => anyhow::bail!(
+            () = creation_deadline => anyhow::bail!(
                 "kind has not created the cluster within {} s",
                 CREATE_TIMEOUT.as_secs()
             ),
@@ -324,6 +333,7 @@ impl ManagedCluster {
 
         let mut nodes: Vec<String> = containers
             .lines()
+            // kind labels its load balancer like a node.
             .filter(|name| !name.ends_with("-external-load-balancer"))
             .map(Into::into)
             .collect();
@@ -379,6 +389,8 @@ impl Source for ManagedCluster {
         })
     }
 
+    /// Whether Docker's image of this name is a stand-in: an image that was assembled from programs
+    /// of this machine, to replace the real one.
     async fn has_stand_in(&self, image: &str) -> anyhow::Result<bool> {
         let inspect = ["image", "inspect", "--format", "{{json .Config}}", image];
         let output = self.docker.run(&inspect, QUICK_COMMAND_TIMEOUT).await?;
@@ -396,7 +408,8 @@ impl Source for ManagedCluster {
         image: &str,
         stand_in: Option<Image>,
     ) -> anyhow::Result<Result<(), String>> {
-        // This program runs in a pod only if it was built for Linux.
+        // The stand-in for the client image contains this executable. One that was built for macOS,
+        // say, cannot run in a pod, so Docker's image with a Linux build is loaded instead.
         if image == CLIENT_IMAGE && !cfg!(target_os = "linux") {
             self.tag_linux_build(image).await?;
         } else if let Some(stand_in) = stand_in {
@@ -425,11 +438,13 @@ impl Source for ManagedCluster {
             self.delete().await.with_context(|| {
                 format!("the cluster stays; remove it with: {}", self.delete_command())
             })?;
+            // Mark the deletion as done, so that `clean` does not repeat it.
             journal.healed(deletion)?;
         }
 
-        // The kubeconfig holds the key of the cluster's administrator, and it is in the run's
-        // evidence folder, which users publish. Only `--keep` and `clean` still need it.
+        // The kubeconfig holds the key of the cluster's administrator, and it is in the folder with
+        // the run's results, which users publish. It stays only if the user keeps the cluster, or
+        // if the journal still has repairs for which `clean` must connect.
         let kubeconfig = self.kubeconfig();
         let is_still_needed = self.keep || !journal.is_settled()?;
         if !is_still_needed && kubeconfig.exists() {
@@ -441,7 +456,7 @@ impl Source for ManagedCluster {
     }
 }
 
-/// Returns a path in the evidence folder as a command-line argument.
+/// Returns a path in the folder with the run's results (its evidence) as a command-line argument.
 fn path_text(path: &Path) -> anyhow::Result<&str> {
     path.to_str().context("the evidence folder has a name that is no text")
 }

@@ -29,7 +29,7 @@ const CLUSTER_SCOPED_RULES: &[RequiredRule] =
 /// The rules that a run needs in each namespace that it uses.
 const NAMESPACED_RULES: &[RequiredRule] = &[
     needs("", &["pods"], READ_WRITE),
-    // The `kube` crate uses GET, and kubectl uses POST.
+    // To start a command, the `kube` crate sends GET (`get`), and kubectl sends POST (`create`).
     needs("", &["pods/exec"], &["get", "create"]),
     needs("", &["pods/log"], &["get"]),
     needs("", &["pods/eviction"], &["create"]),
@@ -95,16 +95,20 @@ fn rights_in(rules: &[RequiredRule]) -> Vec<Right> {
 /// # Errors
 /// The cluster does not answer, or rights are missing. The error lists them.
 pub(super) async fn check(client: &Client, fixed_namespace: Option<&str>) -> anyhow::Result<()> {
+    // The request must name a namespace. Without `--namespace`, the rules in `default` are taken to
+    // hold in the whole cluster.
     let review = review_rules(client, fixed_namespace.unwrap_or("default")).await?;
 
     let mut missing = Vec::new();
     for (right, namespace) in required_rights(fixed_namespace) {
-        // With `--namespace`, the review lists the rules of that namespace. They may name a
-        // cluster-scoped resource, but they do not grant it.
+        // With `--namespace`, the review says nothing about cluster-wide rights. For example, a
+        // Role in that namespace may list `nodes`, but a Role cannot grant access to them.
         let review_applies = namespace == fixed_namespace;
         if review_applies && grants(&review.resource_rules, right) {
             continue;
         }
+
+        // The API server sets `incomplete` if it cannot list all of the user's rules.
         let is_undecided = review.incomplete || !review_applies;
         if is_undecided && review_access(client, right, namespace).await? {
             continue;

@@ -31,25 +31,29 @@ pub(super) fn carry_over(live: &Value, service: &mut Value) {
     carry_over_node_ports(live, service);
 }
 
-/// Gives each port without a `nodePort` the one that it has in the `live` Service. If the new type
-/// has no node ports, removes them instead, unless the update requests new ones.
+/// Gives each port without a `nodePort` the one that it has in the `live` Service.
+///
+/// If the new type has no node ports, as after a change from `NodePort` to `ClusterIP`, the old
+/// ones are removed instead. But if the update also requests a new node port, all stay, and the
+/// later validation refuses the Service.
 fn carry_over_node_ports(live: &Value, service: &mut Value) {
     let needs_node_ports = type_has_node_ports(service);
     let requested = node_ports(service);
-    let requests_no_new_port = requested.is_subset(&node_ports(live));
+    let requests_only_old_ports = requested.is_subset(&node_ports(live));
     let Some(ports) = service.pointer_mut("/spec/ports").and_then(Value::as_array_mut) else {
         return;
     };
 
     for port in ports {
         if needs_node_ports {
+            // The update may have given this port's old number to another port, which then has it.
             if node_port(port).is_none()
                 && let Some(previous) = node_port_named(live, text(port, "/name"))
                 && !requested.contains(&previous)
             {
                 port["nodePort"] = previous.into();
             }
-        } else if requests_no_new_port {
+        } else if requests_only_old_ports {
             map_mut(port).shift_remove("nodePort");
         }
     }
@@ -81,17 +85,18 @@ pub(super) fn assign(store: &ClusterStore, service: &mut Value) -> Result<(), Ap
 
 fn assign_cluster_ip(service: &mut Value, used_ips: &BTreeSet<String>) -> Result<(), ApiRefusal> {
     let requested = text(service, "/spec/clusterIP");
+    let is_headless = requested == "None";
     if requested.is_empty() {
         service["spec"]["clusterIP"] = free_cluster_ip(used_ips).unwrap_or_default().into();
-    } else if requested != "None" {
+    } else if !is_headless {
         check_requested_ip(service, requested, used_ips)?;
     }
     service["spec"]["clusterIPs"] = json!([service["spec"]["clusterIP"]]);
     Ok(())
 }
 
-/// Returns an unused ClusterIP from the upper band of the range, as the API server does. The lower
-/// band stays free for addresses that manifests request.
+/// Returns an unused ClusterIP in 10.97.0.0/16. Like the API server, it avoids the start of the
+/// range (10.96.0.0/12), which stays free for addresses that manifests request.
 fn free_cluster_ip(used_ips: &BTreeSet<String>) -> Option<String> {
     (1..=u16::MAX)
         .map(u16::to_be_bytes)
@@ -104,8 +109,11 @@ fn check_requested_ip(
     requested: &str,
     used_ips: &BTreeSet<String>,
 ) -> Result<(), ApiRefusal> {
+    // A Service gets its UID when it is stored.
     let is_new_service = service["metadata"]["uid"].is_null();
-    let reason = if !requested.parse().is_ok_and(is_in_service_range) {
+    let is_in_range = requested.parse().is_ok_and(is_in_service_range);
+
+    let reason = if !is_in_range {
         "failed to allocate IP: the provided IP is not in the valid range. The range of valid IPs \
          is 10.96.0.0/12"
     } else if is_new_service && used_ips.contains(requested) {

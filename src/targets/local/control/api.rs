@@ -49,6 +49,7 @@ pub(super) fn server_side_apply(
 
     let stored = match store.get(&key) {
         Some(live) => {
+            // The manifest of the previous apply shows which fields this one has removed.
             let merged = merge::apply(&live, &store.last_applied(&key), &manifest);
             update(store, &live, merged, lost_node_toleration)?
         }
@@ -84,6 +85,7 @@ fn create(
     mut object: Value,
     lost_node_toleration: Duration,
 ) -> Result<Arc<Value>, ApiRefusal> {
+    // These kinds have their own defaults and checks.
     match text(&object, "/kind") {
         "Namespace" => return add_namespace(store, object),
         "Pod" => return pods::create(store, object, lost_node_toleration),
@@ -123,7 +125,7 @@ pub(super) fn add_namespace(
     Ok(created)
 }
 
-/// Replaces the `live` object with `updated`, if admission allows the change.
+/// Replaces `live`, the stored object, with `updated`, if admission allows the change.
 pub(super) fn update(
     store: &ClusterStore,
     live: &Value,
@@ -134,6 +136,7 @@ pub(super) fn update(
     for field in READ_ONLY_METADATA {
         updated["metadata"][field] = live["metadata"][field].clone();
     }
+    // A field that `live` lacks, such as `deletionTimestamp`, was copied as null.
     if let Some(metadata) = updated["metadata"].as_object_mut() {
         metadata.retain(|_, value| !value.is_null());
     }
@@ -154,6 +157,7 @@ pub(super) fn update(
     if key.kind == "Service" {
         addresses::assign(store, &mut updated)?;
     }
+    // A pod is checked against the quotas only when it is created.
     if key.kind != "Pod" {
         admission::quota::check(store, &updated)?;
     }
@@ -163,8 +167,10 @@ pub(super) fn update(
         .ok_or(ApiRefusal::NotFound(key))
 }
 
-/// Removes all null fields, because null means the same as absent. A field that may be empty, such
-/// as `emptyDir:`, is filled in again later.
+/// Removes all null fields, because null means the same as absent.
+///
+/// A volume written as `emptyDir:` with no value loses that field too. `defaults::fill` puts it
+/// back later, because a volume with only a name is an emptyDir.
 fn drop_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

@@ -1,12 +1,14 @@
 //! Applies manifests to the local cluster, which this tool imitates on this machine.
 //!
-//! All objects are checked first. An object that needs an unsupported feature is refused. Anything
-//! that is only ignored is recorded as an assumption: a known difference between this run and a
-//! real cluster. The objects are then adapted to this machine and sent to the API server.
+//! All objects are checked first. An object that needs an unsupported feature is refused. The
+//! objects are then adapted to this machine and sent to the API server.
 //!
-//! A container runs its real image if that was pulled. Otherwise it may run a stand-in, a program
-//! of this machine that takes the image's place. [`Programs`] knows what runs for each image. A
-//! remark is a sentence for the report.
+//! The result, [`Applied`], says how this run differs from a real cluster, for example which fields
+//! were ignored. Each difference is an *assumption*, which may weaken a verdict. A *remark* is a
+//! sentence for the report; `add_reported_assumption` records both.
+//!
+//! A container runs its real image if that was pulled. Otherwise it may run a *stand-in*, a program
+//! of this machine that takes the image's place. [`Programs`] knows what runs for each image.
 
 use super::{
     api, autoscaler,
@@ -37,12 +39,14 @@ const MAX_PODS: u64 = 200;
 
 /// Applies all objects. If one of them is not supported here, applies none.
 pub(super) fn apply(cluster: &LocalCluster, objects: &[Object]) -> Result<Applied, TargetError> {
-    // The stand-in for Redis must be new enough for every setting that the objects name.
+    // The stand-in for Redis must be new enough for every setting that the objects name. Raise its
+    // version first, because the checks below look up which program runs for each image.
     for object in objects {
         cluster.programs().require_settings_of(&object.json);
     }
     let programs = cluster.programs().clone();
 
+    // Check every object before any is sent.
     let mut applied = Applied::default();
     for object in objects {
         let schema_violations = object.misfits();
@@ -58,11 +62,15 @@ pub(super) fn apply(cluster: &LocalCluster, objects: &[Object]) -> Result<Applie
             .map_err(|refusal| refusal_error(object, &refusal))?;
     }
 
+    // The assumed address of the Docker host is the same for all Compose services, so one is
+    // enough.
     applied.assumed.extend(objects.iter().find_map(compose_lifecycle::assumed_host));
+    // This reads ConfigMaps from the store, so it must come after they are applied.
     for object in objects {
         applied.assumed.extend(compose_lifecycle::assumed_owner(&cluster.store, object));
     }
 
+    // Remove duplicates. The remarks keep their order.
     applied.without_program.sort();
     applied.without_program.dedup();
     let mut seen = BTreeSet::new();
@@ -92,7 +100,8 @@ fn known_in_apply_order(objects: &[Object]) -> Vec<&Object> {
     known
 }
 
-/// Returns the JSON to send to the API server, and records the assumptions behind its changes.
+/// Returns the JSON to send to the API server for `object`, and records in `applied` the
+/// assumptions behind its changes. `objects` are all objects that are applied together with it.
 fn adapt_to_this_machine(
     cluster: &LocalCluster,
     programs: &Programs,
@@ -102,24 +111,33 @@ fn adapt_to_this_machine(
 ) -> Value {
     let mut outgoing = object.json.clone();
 
-    applied.assumed.extend(programs.replace_commands(object, &mut outgoing));
+    // Each call below may edit `outgoing`.
+    let replaced_commands = programs.replace_commands(object, &mut outgoing);
+    applied.assumed.extend(replaced_commands);
+
+    // A stand-in may refuse a Redis setting, such as `activedefrag`, that the real image accepts.
     let images = || main_container_images(cluster, objects);
     if let Some(assumption) = programs.leave_out_settings(images, &mut outgoing) {
         applied.add_reported_assumption(assumption);
     }
-    applied.assumed.extend(programs.uncover_image_files(object, &mut outgoing));
+
+    // A Compose service may have mounts that would hide the code in its image.
+    let removed_mounts = programs.uncover_image_files(object, &mut outgoing);
+    applied.assumed.extend(removed_mounts);
 
     autoscaler::keep_within_limits(objects, &mut outgoing, MAX_PODS);
     applied.remove_missing_exporters(object, &mut outgoing);
-    applied.assumed.extend(compose_lifecycle::write_to_template(object, &mut outgoing));
+
+    let assumed_docker_desktop = compose_lifecycle::write_to_template(object, &mut outgoing);
+    applied.assumed.extend(assumed_docker_desktop);
     outgoing
 }
 
 /// Returns the images of the main containers, in `objects` and in the objects applied earlier.
 fn main_container_images(cluster: &LocalCluster, objects: &[Object]) -> Vec<String> {
-    let stored = cluster.store.all();
+    let stored_objects = cluster.store.all();
     let new_objects = objects.iter().map(|object| &object.json);
-    let live_objects = stored.iter().map(|object| &**object);
+    let live_objects = stored_objects.iter().map(|object| &**object);
 
     new_objects
         .chain(live_objects)
@@ -191,7 +209,9 @@ fn check_workload(
 
     let mut assumptions = fields::check_pod_fields(object, &will_run)?;
     assumptions.extend(kernel_tuning::assumptions_for_skipped(object, spec_pointer));
-    // A difference in an application voids no verdict about Redis.
+    // A workload without Redis is an application. What is ignored there, such as its CPU limit,
+    // must not turn a verdict about Redis into "not tested", so `in_application` weakens the
+    // assumption.
     if list(pod_spec, "/containers").iter().any(has_redis_image) {
         applied.assumed.extend(assumptions);
     } else {
@@ -265,9 +285,11 @@ fn resolve_image(
     Ok(())
 }
 
-/// Explains why nothing runs for an image. Returns the error of a failed pull. Otherwise returns
-/// `reason`, but only for the images for which it gives specific advice: well-known public ones,
-/// and those that Compose builds.
+/// Explains why nothing runs for an image.
+///
+/// If a pull failed, its error is the explanation. Otherwise it is `reason`, which says why there
+/// is no stand-in. That gives specific advice only for well-known public images and for those that
+/// Compose builds, so any other image gets `None`.
 fn explain_missing_image(programs: &Programs, image: &str, reason: String) -> Option<String> {
     if let Some(Err(pull_error)) = programs.fetched(image) {
         return Some(pull_error);
@@ -307,6 +329,7 @@ fn check_users(
     will_run: &dyn Fn(&Value) -> bool,
     applied: &mut Applied,
 ) -> Result<(), Unsupported> {
+    // `run_as_user` is `Ok` if pods can run as any user here, and otherwise says why they cannot.
     let Err(reason) = &runtime::facts().run_as_user else { return Ok(()) };
 
     if list(pod_spec, "/containers").iter().any(will_run) {

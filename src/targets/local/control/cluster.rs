@@ -32,9 +32,10 @@ use tokio::{sync, sync::RwLock};
 pub(super) struct LocalCluster {
     pub(super) store: ClusterStore,
     pub(super) options: LocalOptions,
-    /// Decides which program runs for each image. It starts as that of `options`, and is adjusted
-    /// to the Redis settings that the applied objects need.
+    /// Decides which program runs for each image. It starts as a copy of `options.programs`. It may
+    /// later choose a newer Redis, if the applied objects name a setting that needs one.
     programs: Mutex<Programs>,
+    /// Says which nodes are switched on.
     pub(super) nodes: NodePower,
     pub(super) network: Arc<Network>,
     /// Locked for writing while several objects are applied, so that controllers see all of them or
@@ -44,12 +45,13 @@ pub(super) struct LocalCluster {
     pub(super) cuts: sync::Mutex<CutLinks>,
     /// Whether new volumes are created in memory, where they can be resized.
     pub(super) resizable_volumes: AtomicBool,
-    /// The waits that kubelets may shorten.
+    /// The kinds of waits that kubelets may shorten to make a test faster.
     pub(super) skipped_waits: Mutex<Skip>,
     /// For each pod that became ready early because waits were shortened, the time at which a real
     /// cluster would have reported it ready. See [`crate::targets::Target::skipped_until`].
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
-    /// The orders to stop, start or recreate a container that no kubelet has completed yet.
+    /// A test can order a container to stop, start or be recreated. These are the orders that no
+    /// kubelet has completed yet.
     pub(super) orders: sync::watch::Sender<BTreeMap<ContainerRef, Order>>,
     /// The pods that were removed as by `docker compose down`.
     pub(super) removed_pods: RemovedPods,
@@ -68,9 +70,10 @@ impl LocalCluster {
             (1..=options.nodes).map(|number| format!("node-{number}")).collect();
 
         // The observer is an extra node for the client pods of this tool. It has no Node object.
+        let all_node_names = node_names.iter().cloned().chain([OBSERVER_NODE.to_owned()]);
         let cluster = Self {
             store: ClusterStore::new(),
-            nodes: NodePower::new(node_names.iter().cloned().chain([OBSERVER_NODE.to_owned()])),
+            nodes: NodePower::new(all_node_names),
             network,
             apply_lock: RwLock::default(),
             cuts: sync::Mutex::default(),
@@ -102,10 +105,10 @@ impl LocalCluster {
             self.store.create(node_object(name))?;
         }
 
-        for class in &self.options.classes {
-            let mut class = class.clone();
-            defaults::fill(&mut class);
-            self.store.create(class)?;
+        for storage_class in &self.options.classes {
+            let mut storage_class = storage_class.clone();
+            defaults::fill(&mut storage_class);
+            self.store.create(storage_class)?;
         }
 
         for mut service in built_in_services() {

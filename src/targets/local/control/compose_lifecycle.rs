@@ -40,7 +40,7 @@ pub(super) struct RemovedPods(Mutex<BTreeMap<ObjectKey, RemovedPod>>);
 struct RemovedPod {
     /// The name of the pod's Compose service.
     service: Value,
-    /// `None` once a new pod has taken the address.
+    /// The pod's IP address. `None` if it had none, or once a new pod has taken it.
     address: Option<Ipv4Addr>,
 }
 
@@ -89,6 +89,7 @@ pub(super) fn write_to_template(service: &Object, outgoing: &mut Value) -> Optio
         json::list_mut(&mut template["spec"]["hostAliases"])
             .push(json!({ "ip": address, "hostnames": [name] }));
     }
+    // Docker runs all services on one machine. Only Swarm may spread them over several.
     if !lifecycle.is_for_swarm {
         prefer_host_node(&mut template["spec"]);
     }
@@ -104,15 +105,17 @@ fn prefer_host_node(pod_spec: &mut Value) {
         json!([{ "weight": 100, "preference": { "matchExpressions": [is_host_node] } }]);
 }
 
-/// Returns an assumption if the service uses Docker Desktop's name for the host without defining
-/// that name in `extra_hosts`.
+/// Returns an assumption if the service uses the name `host.docker.internal` without defining it in
+/// `extra_hosts`. That works in this run and in Docker Desktop, but not in Docker on Linux.
 fn assumed_docker_desktop(
     service: &Object,
     lifecycle: &ContainerLifecycle,
     pod_spec: &Value,
 ) -> Option<Assumption> {
-    let uses_host_name = lifecycle.wiring.host_names.iter().any(|name| name == HOST_NAME);
-    if !uses_host_name || lifecycle.wiring.hosts.contains_key(HOST_NAME) {
+    let names_used_for_host = &lifecycle.wiring.host_names;
+    let uses_host_name = names_used_for_host.iter().any(|name| name == HOST_NAME);
+    let is_in_extra_hosts = lifecycle.wiring.hosts.contains_key(HOST_NAME);
+    if !uses_host_name || is_in_extra_hosts {
         return None;
     }
 
@@ -127,18 +130,20 @@ fn assumed_docker_desktop(
         "Docker Desktop",
         message,
     );
-    Some(if runs_redis(pod_spec) { assumption } else { assumption.in_application() })
+    Some(weaken_unless_redis(assumption, pod_spec))
 }
 
-/// Returns an assumption if this tool takes an IP address in the Compose project to be that of the
-/// Docker host.
+/// Returns an assumption if the Compose project names an IP address that this tool takes to be the
+/// Docker host's.
 pub(super) fn assumed_host(service: &Object) -> Option<Assumption> {
     let host = service.compose_lifecycle()?.wiring.assumed_host?;
     Some(host.assumption())
 }
 
-/// Returns an assumption if the service has a `user` other than root and a writable bind mount. The
-/// owner of the mounted path on the user's host is unknown.
+/// Returns an assumption if the service has a `user` other than root and a writable bind mount.
+///
+/// In this run the service may write there. With real Docker, that depends on who owns the path on
+/// the host, which we do not know.
 pub(super) fn assumed_owner(store: &ClusterStore, service: &Object) -> Option<Assumption> {
     if !service.is_of_compose() {
         return None;
@@ -159,7 +164,7 @@ pub(super) fn assumed_owner(store: &ClusterStore, service: &Object) -> Option<As
     );
     let assumption =
         Assumption::new(AssumptionKind::Interpreted, VerdictEffect::Helps, subject, message);
-    Some(if runs_redis(pod_spec) { assumption } else { assumption.in_application() })
+    Some(weaken_unless_redis(assumption, pod_spec))
 }
 
 /// Returns the path in the project that a bind mount names. The service gets a copy of that path
@@ -172,11 +177,15 @@ fn bind_mount_source(store: &ClusterStore, service: &Object, mount: &Value) -> O
         store.get(&key_of("ConfigMap", service.namespace(), text(volume, "/configMap/name")))?;
 
     match config_map["metadata"]["annotations"][BOUND_PATH_ANNOTATION].as_str()? {
+        // An empty path is the project's own folder.
         "" => Some(".".to_owned()),
         path => Some(path.to_owned()),
     }
 }
 
-fn runs_redis(pod_spec: &Value) -> bool {
-    mentions_redis(text(pod_spec, "/containers/0/image"))
+/// A service that does not run Redis is an application. An assumption about it is weakened, so that
+/// it affects only the verdicts that involve the applications.
+fn weaken_unless_redis(assumption: Assumption, pod_spec: &Value) -> Assumption {
+    let runs_redis = mentions_redis(text(pod_spec, "/containers/0/image"));
+    if runs_redis { assumption } else { assumption.in_application() }
 }

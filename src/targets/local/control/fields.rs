@@ -20,9 +20,11 @@ enum FieldSupport {
     Enforced,
     /// The field is ignored. On one machine it cannot affect the data or the clients of Redis.
     Harmless,
-    /// The field is ignored, and an assumption records how that affects the verdicts about a topic.
-    /// With `Helps` a pass may depend on it, with `Decides` neither a pass nor a failure counts,
-    /// and with `None` no verdict depends on it.
+    /// The field is ignored, and an assumption records how that affects the verdicts about a topic,
+    /// such as capacity. The effect is one of these:
+    /// - `Helps`: a test may pass only because the field is ignored.
+    /// - `Decides`: neither a pass nor a failure counts.
+    /// - `None`: no verdict depends on it.
     Recorded(VerdictEffect, VerdictTopic),
     /// The workload is refused for this reason, unless the field is `false` or empty.
     Refused(&'static str),
@@ -253,8 +255,8 @@ pub(super) fn check_pod_fields(
     Ok(assumptions)
 }
 
-/// Returns the error for an unsupported field or object. A JSON pointer as `subject` is written
-/// with dots.
+/// Returns the error for an unsupported field or object. If `subject` is a JSON pointer, such as
+/// `/spec/hostPID`, the error writes it as `spec.hostPID`.
 pub(super) fn unsupported(subject: &str, reason: impl Into<String>, place: &Place) -> Unsupported {
     let subject = subject.trim_start_matches('/').replace('/', ".");
     Unsupported {
@@ -293,6 +295,9 @@ fn used_fields(object: &Object, will_run: &dyn Fn(&Value) -> bool) -> Vec<UsedFi
 }
 
 /// Adds the fields that `value` sets to `used`. It descends only as deep as the table has rows.
+///
+/// `path` and `pointer` both locate `value`. `path` is in the table's notation, such as
+/// `ports[].hostPort`, and is empty at the top. `pointer` is the JSON pointer in the whole object.
 fn collect_fields(
     value: &Value,
     path: &str,
@@ -300,6 +305,7 @@ fn collect_fields(
     table: &FieldTable,
     used: &mut Vec<UsedField>,
 ) {
+    // The tables refuse the `scheme` of a probe because of HTTPS. `HTTP` is the default, and works.
     let is_default_scheme = path.ends_with(".scheme") && value == "HTTP";
     if is_unset(value) || is_default_scheme {
         return;

@@ -1,5 +1,6 @@
-//! Finds the privileged init containers that only set kernel parameters. The cluster that this tool
-//! imitates on this machine does not run them, and Redis starts without them.
+//! Finds the privileged init containers that only set kernel parameters, for example with
+//! `sysctl -w vm.overcommit_memory=1`. The cluster that this tool imitates on this machine does not
+//! run them, and Redis starts without them.
 //!
 //! They stay in their pod, so that Pod Security admission still checks them.
 
@@ -93,8 +94,8 @@ fn kernel_folders<'c>(pod_spec: &Value, container: &'c Value) -> Option<Vec<&'c 
         let volume =
             list(pod_spec, "/volumes").iter().find(|volume| volume["name"] == mount["name"])?;
 
-        // A node of the imitated cluster has only folders, so a pod that mounts a file would wait
-        // forever.
+        // A node of the imitated cluster has only folders. If we skipped a container that mounts a
+        // file, such as a hostPath of type `File`, its pod would wait for that file forever.
         let is_folder =
             matches!(text(volume, "/hostPath/type"), "" | "Directory" | "DirectoryOrCreate");
         let is_kernel_folder =
@@ -110,7 +111,7 @@ fn kernel_folders<'c>(pod_spec: &Value, container: &'c Value) -> Option<Vec<&'c 
 /// Whether the path is sure to stay inside one of the folders.
 fn is_within(path: &str, folders: &[&str]) -> bool {
     let path = Path::new(path);
-    // The links `root` and `cwd` of a process lead out of /proc.
+    // Links such as `/proc/1/root` and `/proc/1/cwd` lead out of /proc, and so may `..`.
     let may_escape = path.components().any(|part| {
         part == Component::ParentDir || part.as_os_str() == "root" || part.as_os_str() == "cwd"
     });
@@ -118,6 +119,7 @@ fn is_within(path: &str, folders: &[&str]) -> bool {
 }
 
 /// Whether the container's command sets kernel parameters and has no other lasting effect.
+/// `folders` are those that hold kernel parameters in this container, such as `/sys`.
 fn only_tunes_kernel(container: &Value, folders: &[&str]) -> bool {
     // Without a command, the image decides what runs.
     if list(container, "/command").is_empty() {
@@ -130,7 +132,7 @@ fn only_tunes_kernel(container: &Value, folders: &[&str]) -> bool {
         [shell, "-c" | "-ec" | "-ce" | "-xc" | "-exc", script] if is_shell(shell) => {
             script_only_tunes_kernel(script, folders)
         }
-        // Without a shell, `>` and `&&` are plain arguments.
+        // Without a shell, only `sysctl` can set a parameter: `echo 1 > FILE` would just print.
         [program, ..] if basename(program) == "sysctl" => sets_parameter(&words, folders),
         _ => false,
     }
@@ -138,6 +140,7 @@ fn only_tunes_kernel(container: &Value, folders: &[&str]) -> bool {
 
 fn script_only_tunes_kernel(script: &str, folders: &[&str]) -> bool {
     let script = normalize_script(script);
+    // With variables, subshells, background jobs or escapes, we cannot tell what the script does.
     let has_unsupported_syntax = script.contains(['$', '`', '&', '<', '(', '\\']);
     if has_unsupported_syntax {
         return false;

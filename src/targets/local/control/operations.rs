@@ -95,6 +95,7 @@ impl Target for LocalTarget {
             Capability::Shell => require_nsenter().err(),
             Capability::Program(image) => {
                 self.cluster.options.programs.fetch(image, Pull::IfNotPresent).await;
+                // This fails with its own reason if neither the image nor a stand-in can run.
                 self.cluster.options.programs.image(image)?;
                 None
             }
@@ -107,7 +108,8 @@ impl Target for LocalTarget {
         }
     }
 
-    /// Returns an operation that this machine refused although a cluster would allow it.
+    /// Returns an operation that has failed on this machine although a cluster or Docker would
+    /// allow it. That is an order to stop, start or recreate a container, or a change of user.
     async fn limit_hit(&self) -> Option<Unsupported> {
         if let Some(reason) = self.cluster.failed_order.get().cloned() {
             return Some(Unsupported {
@@ -276,6 +278,8 @@ impl Target for LocalTarget {
     /// Overrides the container's restart policy, as `docker stop` or `docker start` would. Sends no
     /// signal.
     async fn order(&self, container: &ContainerRef, order: Order) -> Result<(), TargetError> {
+        // `Remove` (`docker compose down`) needs no action of the kubelet. The pod is only
+        // remembered, so that its successor gets the same address.
         if order == Order::Remove {
             let pods = self.cluster.store.list("Pod", Some(&container.namespace));
             if let Some(pod) = pods.iter().find(|pod| text(pod, "/metadata/name") == container.pod)
@@ -285,6 +289,7 @@ impl Target for LocalTarget {
             return Ok(());
         }
 
+        // The closure returns whether the kubelets must be woken. A repeated order wakes none.
         self.cluster.orders.send_if_modified(|orders| {
             let previous = orders.insert(container.clone(), order);
             previous != Some(order)
@@ -322,7 +327,8 @@ impl Target for LocalTarget {
 
     async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
         self.require_worker_node(node)?;
-        if self.cluster.nodes.set_power(node, POWER_OFF) {
+        let was_on = self.cluster.nodes.set_power(node, POWER_OFF);
+        if was_on {
             self.kubelets.cut_power(|pod| pod.node() == node).await;
             self.cluster.store.wake_subscribers();
         }
@@ -331,7 +337,8 @@ impl Target for LocalTarget {
 
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
         self.require_worker_node(node)?;
-        if self.cluster.nodes.set_power(node, POWER_ON) {
+        let was_off = self.cluster.nodes.set_power(node, POWER_ON);
+        if was_off {
             self.cluster.store.wake_subscribers();
         }
         Ok(())
@@ -364,7 +371,8 @@ impl Target for LocalTarget {
         Ok(())
     }
 
-    /// The first call creates the client pod, on the node that no fault affects.
+    /// Returns the container of the client pod. The first call creates that pod, on the node that
+    /// no fault affects.
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
         let container = ContainerRef::of_client(namespace);
         let (label, value) = CLIENT_LABEL;
@@ -393,9 +401,9 @@ impl Target for LocalTarget {
             .await
     }
 
+    /// Makes root the owner of all volumes that are provisioned from now on, as on a cloud disk. To
+    /// that end, the storage classes change from directories to disks.
     async fn new_volumes_belong_to_root(&self) -> Result<(), TargetError> {
-        // Acts as if the cluster had been set up with disks instead of directories. Volumes that
-        // are already provisioned do not change.
         let store = &self.cluster.store;
         for class in store.list("StorageClass", None) {
             if class["provisioner"] == LOCAL_PATH {
@@ -410,15 +418,19 @@ impl Target for LocalTarget {
         capacity::free_bytes(node::run_directory())
     }
 
+    /// Does nothing, because limits are always enforced here: by a cgroup, or else by polling.
     async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
         Ok(())
     }
 
+    /// Chooses the waits that the kubelets shorten from now on, such as probe delays.
     fn skip_waits(&self, skip: Skip) {
         *self.cluster.skipped_waits.lock().unwrap_or_else(PoisonError::into_inner) = skip;
         self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
+    /// Returns the time at which a pod would have become ready, if skipped waits made it ready
+    /// earlier.
     fn skipped_until(&self, pod: &ObjectKey) -> Option<std::time::Instant> {
         self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner).get(pod).copied()
     }
@@ -455,9 +467,11 @@ impl Target for LocalTarget {
             .map_err(|error| TargetError::broken(format!("tracing {container}"), error))
     }
 
-    /// The command runs `nsenter` twice. The first enters the namespaces of the node process, and
-    /// the second enters the container by the PID that its process has there. The shell runs as the
-    /// container's root, which can see more than the container's user.
+    /// Returns a command with which the user can open a shell in the container.
+    ///
+    /// The command runs `nsenter` twice. The first enters the namespaces of the helper process that
+    /// holds the whole cluster. The second enters the container by the PID that its process has
+    /// there. The shell runs as the container's root, which can see more than the container's user.
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         let pid = self.main_process(container)?.pid();
         require_nsenter()
@@ -478,6 +492,7 @@ impl Target for LocalTarget {
         self.kubelets.stop_all().await;
 
         let name = self.cluster.options.name.clone();
+        // Resizable volumes are mounted file systems, which must be unmounted first.
         let has_mounts = self.cluster.resizable_volumes.load(Ordering::Relaxed);
         let removal = tokio::task::spawn_blocking(move || remove_cluster_files(&name, has_mounts));
         removal
@@ -525,6 +540,7 @@ impl LocalTarget {
         directory: &str,
     ) -> Result<PathBuf, TargetError> {
         let running = self.main_process(container)?;
+        // Mounts are sorted by depth, so the last match is the innermost one.
         let mount =
             running.mounts().iter().rfind(|mount| Path::new(directory).starts_with(&mount.target));
         mount

@@ -38,8 +38,12 @@ pub(super) fn is_ready(pod: &Value) -> bool {
     json::holds(pod, "Ready")
 }
 
-/// Whether the pod has been ready for at least `min_ready_seconds`. If it is ready but not yet for
-/// that long, the error is the remaining time.
+/// Whether the pod has been ready for at least `min_ready_seconds`.
+///
+/// * `Ok(true)`: it has.
+/// * `Ok(false)`: it is not ready.
+/// * `Err(remaining)`: it is ready, and becomes available after that time. This is no failure. It
+///   tells a controller when to check again.
 pub(super) fn is_available(pod: &Value, min_ready_seconds: i64) -> Result<bool, Duration> {
     if !is_ready(pod) {
         return Ok(false);

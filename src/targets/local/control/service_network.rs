@@ -64,7 +64,7 @@ pub(super) fn desired_rules_and_records(store: &ClusterStore) -> (Vec<ServiceRul
     (rules, dns_records)
 }
 
-/// Returns the addresses that Compose containers take to be those of their Docker host.
+/// Returns the IP addresses that stand for the Docker host of a Compose project.
 pub(super) fn host_addresses(store: &ClusterStore) -> BTreeSet<Ipv4Addr> {
     let mut addresses = BTreeSet::new();
     for pod in store.list("Pod", None) {
@@ -141,6 +141,7 @@ fn slice_endpoints(slice: &Value) -> Vec<ServiceEndpoint> {
             endpoints.push(ServiceEndpoint {
                 address,
                 hostname: hostname.map(str::to_owned),
+                // An endpoint without this condition counts as ready.
                 is_ready: conditions["ready"] != false,
                 is_draining: conditions["serving"] == true && conditions["terminating"] == true,
                 ports: ports.clone(),
@@ -224,6 +225,7 @@ fn add_service_records(
     }
 }
 
+/// Adds the name that every pod has, such as `10-244-0-2.shop.pod.cluster.local`.
 fn add_pod_record(pod: &Value, dns_records: &mut Names) {
     let Ok(pod_ip) = text(pod, "/status/podIP").parse::<Ipv4Addr>() else { return };
     let namespace = text(pod, "/metadata/namespace");
@@ -231,6 +233,7 @@ fn add_pod_record(pod: &Value, dns_records: &mut Names) {
     dns_records.addresses.insert(domain, vec![pod_ip]);
 }
 
+/// Returns the name of a port's SRV record, such as `_redis._tcp.DOMAIN`.
 fn srv_name(port_name: &str, protocol: &str, domain: &str) -> String {
     format!("_{port_name}._{}.{domain}", protocol.to_lowercase())
 }

@@ -164,7 +164,8 @@ impl ClusterStore {
             return None;
         }
 
-        // The lock was released, so the object may have been replaced since the first check.
+        // The first check only decides the return value. The lock was released after it, so the
+        // object may have been replaced meanwhile, and must be checked again.
         self.update(key, |object| {
             if object["metadata"]["uid"] == *uid {
                 change(object);

@@ -1,8 +1,9 @@
-//! Detects pods that need a user other than root. A machine without a range of subordinate uids
-//! cannot give them one.
+//! Detects pods that need a user other than root.
 //!
-//! This concerns the local target, which runs pods on this machine in a user namespace. The
-//! manifests are checked when they are applied, and the logs of the containers later.
+//! This concerns the local target, which runs pods on this machine in a user namespace. If the
+//! machine gives our account no further user ids (`/etc/subuid`), root is the only user in that
+//! namespace, and such a pod cannot run as it would in a cluster. The manifests are checked when
+//! they are applied, and the logs of the containers later.
 
 use super::{
     LocalTarget,
@@ -32,7 +33,8 @@ const USER_CHANGE_WORDS: [&str; 11] = [
 ];
 
 /// Describes the first field or command by which a workload asks for a user or group other than
-/// root. Containers for which `will_run` is false are not checked.
+/// root. The text follows the words "asks for" in a message. `objects` are searched for the
+/// ConfigMaps with its scripts. Containers for which `will_run` is false are not checked.
 pub(super) fn requested_user(
     object: &Object,
     objects: &[Object],
@@ -73,6 +75,7 @@ fn container_scripts(container: &Container<'_>, spec: &Value, objects: &[Object]
     }
     let command_line = words.join(" ");
 
+    // A ConfigMap counts as mounted if its name occurs anywhere in the pod's volumes.
     let mut volume_strings = Vec::new();
     every_text(&spec["volumes"], &mut volume_strings);
     let config_maps = objects
@@ -94,8 +97,9 @@ fn container_scripts(container: &Container<'_>, spec: &Value, objects: &[Object]
     scripts
 }
 
-/// Returns the first command of a script that names a user other than root. Checking the log is not
-/// enough, because a script may hide the command's failure.
+/// Returns the first command of a script that names a user other than root, such as `chown` in
+/// `chown redis /data`. Checking the log is not enough, because a script may hide the command's
+/// failure with `2>/dev/null`.
 fn changes_user(script: &str) -> Option<&'static str> {
     for line in script.lines() {
         for pair in words_without_options(line).windows(2) {
@@ -157,6 +161,7 @@ pub(super) async fn refusal_in_logs(target: &LocalTarget) -> Option<Unsupported>
 
 /// Returns the first line about a refused change in the container's current or previous log.
 async fn logged_refusal(target: &LocalTarget, container: &ContainerRef) -> Option<String> {
+    // `previous` selects the log from before the last restart, as in `kubectl logs --previous`.
     for previous in [false, true] {
         // A container that has not started or restarted has no such log.
         let Ok(log) = target.logs(container, previous).await else { continue };
@@ -168,8 +173,9 @@ async fn logged_refusal(target: &LocalTarget, container: &ContainerRef) -> Optio
     None
 }
 
-/// Whether a log line reports a refused change of user or owner. The kernel answers an unmapped id
-/// with `EINVAL`, and `setgroups` with `EPERM`.
+/// Whether a log line reports a refused change of user or owner, such as
+/// `chown: changing ownership of '/data': Invalid argument`. The kernel answers an id that does not
+/// exist in the namespace with `EINVAL`, and `setgroups` with `EPERM`.
 fn is_refusal(line: &str) -> bool {
     let line = line.to_lowercase();
     let has_error = line.contains("invalid argument") || line.contains("operation not permitted");

@@ -75,6 +75,8 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
 
     Some(match subcommand.to_str()? {
         KEEPER_SUBCOMMAND => with_parsed_json(&operand, |parsed| keeper::run(&parsed, &rest)),
+        // The trial tests whether pods can run on this machine. Its first process starts a node,
+        // and that node reports what works instead of calling `run`.
         trial::TRIAL_SUBCOMMAND => trial::enter(),
         NODE_ARGUMENT if rest == [trial::TRIAL_SUBCOMMAND] => {
             with_parsed_json(&operand, |parsed| run_as_node(parsed, rest, |_| trial::report()))
@@ -138,7 +140,10 @@ pub fn sweep_stale() -> Result<Vec<PathBuf>, EnterError> {
 ///
 /// It lies beside the run directories. If this process is killed, the folder is cleaned up with
 /// the stale ones among them.
-pub struct Scratch(Option<RunDirectory>);
+pub struct Scratch(
+    /// `None` only during `drop`, which must take the directory out to remove it.
+    Option<RunDirectory>,
+);
 
 impl Scratch {
     /// Creates a folder that only this user can read.
@@ -219,13 +224,11 @@ fn run_through_keeper(arguments: &[OsString], task: KeeperTask) -> Result<ExitCo
         .thread_swap_mask(SigmaskHow::SIG_BLOCK)
         .map_err(failed_while("blocking signals"))?;
 
-    let mut result = Ok(ExitCode::SUCCESS);
-    for base in bases {
-        result = run_keeper(arguments, base, only_sweeps, &signals);
-        if result.is_err() {
-            break;
-        }
-    }
+    // Stop at the first error, and return it only after the signals are restored. A sweep that
+    // finds no base at all has succeeded.
+    let result = bases.into_iter().try_fold(ExitCode::SUCCESS, |_earlier_code, base| {
+        run_keeper(arguments, base, only_sweeps, &signals)
+    });
 
     previous_mask.thread_set_mask().map_err(failed_while("restoring signals"))?;
     result
@@ -253,9 +256,10 @@ fn run_keeper(
     let mut status_reader = status_pipe.into_our_end();
     let go_writer = go_pipe.into_our_end();
 
-    // The keeper starts nothing before it gets its ID maps, so it can still be moved into a scope.
     let keeper_pid = pid_of(&keeper).map_err(failed_while("naming the keeper"))?;
-    // A systemd scope lets the run create cgroups, which a login session may not.
+
+    // Move the keeper into a systemd scope. That lets the run create cgroups, which a login session
+    // may not. The keeper has no children yet, because it still waits for its ID maps.
     if let Err(error) = scope::enter(keeper_pid) {
         tracing::warn!("the run gets no scope, so it polls memory limits: {error:#}");
     }
@@ -266,7 +270,8 @@ fn run_keeper(
     if let Some(failure) = startup_failure {
         return Err(failure);
     }
-    // A failure that is reported after `Running` means that the cleanup went wrong.
+
+    // The node had started, so a failure that is still in the pipe comes from the keeper's cleanup.
     if let Ok(Some(StartupStatus::Failed { stage, errno, message })) =
         status::read_status(&mut status_reader)
     {
@@ -314,6 +319,7 @@ fn await_startup(
         match status::read_status(status_reader).map_err(failed_while("hearing from the keeper"))? {
             // The keeper is in its new user namespace, and waits for the ID maps.
             Some(StartupStatus::Unshared) => {}
+            // `None` means that the pipe has closed, as it does after a keeper that only sweeps.
             Some(StartupStatus::Running) | None => return Ok(None),
             Some(StartupStatus::Failed { stage, errno, message }) => {
                 return Ok(Some(startup_error(stage, errno, message)));
@@ -332,14 +338,17 @@ fn await_startup(
             }
         };
 
+        // The reason says why the namespace has only one user. It is empty if there are many.
         let reply = format!("mapped:{}", single_user_reason.unwrap_or_default());
         go_writer.write_all(reply.as_bytes()).map_err(failed_while("speaking to the keeper"))?;
-        // The keeper reads to the end of the pipe, and replacing the writer closes the pipe.
+        // The keeper goes on only when the pipe is closed. The writer cannot be dropped inside the
+        // loop, so it is replaced, which closes the pipe too.
         go_writer = File::open("/dev/null").map_err(failed_while("opening /dev/null"))?;
     }
 }
 
-/// Waits for the keeper to exit, and forwards each signal to it. The keeper counts the signals.
+/// Waits for the keeper to exit, and forwards each signal to it. The keeper decides what a signal
+/// means: the first stops the node gracefully, and the second kills it.
 fn wait_for_keeper(keeper: &mut Child, signals: &SigSet) -> io::Result<ExitStatus> {
     loop {
         if let Some(exit_status) = keeper.try_wait()? {
@@ -394,7 +403,8 @@ fn run_as_node(
             }
         };
 
-    // `/proc` is still the outer one, so the link holds our PID in the outer namespace.
+    // This must come before `set_up_node`, which mounts a new `/proc`. Until then the link holds
+    // our PID in the outer namespace.
     let pid_outside_namespace =
         fs::read_link("/proc/self").ok().and_then(|pid| pid.to_str()?.parse().ok());
     if let Err(failure) = set_up_node(&node_arguments) {
@@ -415,7 +425,8 @@ fn set_up_node(node_arguments: &NodeArguments) -> Result<(), StartupStatus> {
     set_pdeathsig(Signal::SIGKILL)
         .map_err(setup_failure(StartupStage::Start, "asking to die with the keeper"))?;
 
-    // The keeper may have died before the call above. `/proc` is still the outer one.
+    // The keeper may have died before the call above. `/proc` is still the outer one, so it shows
+    // the keeper. Another start time means that a new process has got its PID.
     let keeper_stat = Path::new("/proc").join(node_arguments.keeper.to_string()).join("stat");
     if read_start_time(&keeper_stat).ok() != Some(node_arguments.keeper_started) {
         let error = io::Error::other("the keeper is gone");
@@ -425,8 +436,8 @@ fn set_up_node(node_arguments: &NodeArguments) -> Result<(), StartupStatus> {
     SigSet::empty()
         .thread_set_mask()
         .map_err(setup_failure(StartupStage::Start, "unblocking signals"))?;
-    // In a session of its own the node may read from the user's terminal, which belongs to another
-    // process group.
+    // The node is not in the terminal's foreground process group, so the kernel would stop it when
+    // it reads from the terminal. That rule does not apply in a session of its own.
     setsid().map_err(setup_failure(StartupStage::Start, "starting a session"))?;
 
     unshare(CloneFlags::CLONE_NEWNS)

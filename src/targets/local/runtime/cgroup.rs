@@ -38,7 +38,8 @@ pub(super) fn base() -> Result<&'static Cgroup, &'static str> {
 
 /// Creates the base below this process's cgroup, or else below the nearest ancestor that allows it.
 ///
-/// With v2, only a cgroup without processes of its own can pass the memory controller on.
+/// An ancestor is usually needed with v2. There, only a cgroup without processes of its own can
+/// give its children the memory controller, and this process's cgroup has at least this process.
 fn create_base() -> Result<Cgroup, String> {
     let mountinfo = fs::read_to_string("/proc/self/mountinfo")
         .map_err(|error| format!("/proc/self/mountinfo: {error}"))?;
@@ -57,7 +58,7 @@ fn create_base() -> Result<Cgroup, String> {
         }
     }
 
-    // Report the nearest cgroup, because that is the one that may be delegated to us.
+    // Report the error of the nearest cgroup. If the user may manage any cgroup, it is that one.
     match errors.into_iter().next() {
         Some(nearest_error) => Err(nearest_error),
         None => Err("no control group with the memory controller is mounted".into()),
@@ -113,11 +114,15 @@ fn hierarchies(mountinfo: &str, memberships: &str) -> Vec<(PathBuf, PathBuf, Hie
         // A line is `ID PARENT DEVICE ROOT MOUNT_POINT … - TYPE SOURCE OPTIONS`.
         let Some((mount, file_system)) = line.split_once(" - ") else { continue };
         let mount_fields: Vec<&str> = mount.split(' ').collect();
-        let [_id, _parent, _device, root, mount_point, ..] = mount_fields[..] else { continue };
+        let [_id, _parent, _device, mounted_root, mount_point, ..] = mount_fields[..] else {
+            continue;
+        };
         let Some(version) = hierarchy_version(file_system) else { continue };
-        let Some(own_cgroup) = own_cgroup(memberships, version) else { continue };
+        let Some(own_path) = own_cgroup(memberships, version) else { continue };
 
-        let below_mount = Path::new(own_cgroup).strip_prefix(root).unwrap_or(Path::new(""));
+        // A mount may show only a part of the hierarchy. If its root is `/docker/abc`, the cgroup
+        // `/docker/abc/x` is at `MOUNT_POINT/x`.
+        let below_mount = Path::new(own_path).strip_prefix(mounted_root).unwrap_or(Path::new(""));
         let own_directory = Path::new(mount_point).join(below_mount);
         hierarchies.push((PathBuf::from(mount_point), own_directory, version));
     }
@@ -143,6 +148,7 @@ fn own_cgroup(memberships: &str, version: HierarchyVersion) -> Option<&str> {
         let [hierarchy_id, controllers, path] = fields[..] else { continue };
         let is_wanted_hierarchy = match version {
             HierarchyVersion::V1 => lists_memory(controllers),
+            // The line of v2 always is `0::PATH`.
             HierarchyVersion::V2 => hierarchy_id == "0",
         };
         if is_wanted_hierarchy {
@@ -170,11 +176,13 @@ impl Cgroup {
         &self.path
     }
 
+    /// Limits the memory, and leaves the cgroup no swap to exceed that limit with.
     fn set_limit(&self, bytes: u64) -> io::Result<()> {
         let bytes = bytes.to_string();
         match self.version {
             HierarchyVersion::V1 => {
                 self.write_setting("memory.limit_in_bytes", &bytes)?;
+                // This limit is for memory and swap together.
                 self.write_swap_setting("memory.memsw.limit_in_bytes", &bytes)
             }
             HierarchyVersion::V2 => {

@@ -96,6 +96,8 @@ fn prepare_init(plan_file: &Path) -> io::Result<(ContainerPlan, File)> {
     // The container sees the files created here, so their modes must not depend on our caller.
     umask(UMASK);
 
+    // Standard output is the pipe on which our parent waits for a start error. Keep a copy for
+    // that, and send the command's own output to the log, which is standard error.
     let error_pipe = dup(io::stdout())?;
     fcntl(&error_pipe, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
     dup2_stdin(File::open("/dev/null")?)?;
@@ -106,8 +108,8 @@ fn prepare_init(plan_file: &Path) -> io::Result<(ContainerPlan, File)> {
     Ok((plan, error_pipe.into()))
 }
 
-/// Converts the error of a mount. A mount that the container's specification makes impossible is
-/// reported differently from a failure of the runtime.
+/// Converts the error of a mount. The container's specification is to blame if, for example, it
+/// mounts a folder where the image has a file. Any other error is a failure of the runtime.
 fn mount_error(error: io::Error) -> StartError {
     match error.kind() {
         io::ErrorKind::NotADirectory | io::ErrorKind::ReadOnlyFilesystem => {
@@ -127,11 +129,12 @@ fn prepare_exec(request_file: &Path) -> io::Result<(ExecPlan, File)> {
 
 /// Joins the container's cgroup and its cgroup and mount namespaces. Returns the container's plan.
 fn enter_container(request: &ExecPlan) -> io::Result<ContainerPlan> {
-    let plan: ContainerPlan = serde_json::from_slice(&fs::read(&request.plan)?)?;
+    let plan_file = &request.plan;
+    let plan: ContainerPlan = serde_json::from_slice(&fs::read(plan_file)?)?;
     let mount_namespace = File::open(format!("/proc/{}/ns/mnt", request.pid))?;
 
-    // The order matters: systemd mounts cgroup v2 with `nsdelegate`, which lets no process move in
-    // from outside its cgroup namespace.
+    // Join the cgroup before its namespace. systemd mounts cgroup v2 with `nsdelegate`, and then a
+    // process in a cgroup namespace may not move in from a cgroup outside of that namespace.
     join_cgroup(&plan)?;
     let cgroup_namespace = File::open(format!("/proc/{}/ns/cgroup", request.pid))?;
     setns(cgroup_namespace, CloneFlags::CLONE_NEWCGROUP)?;
@@ -233,6 +236,7 @@ fn enter_working_directory(directory: &Path) -> Result<(), StartError> {
 fn switch_user(plan: &ContainerPlan) -> Result<(), StartError> {
     let (uid, gid, ref supplementary_gids) = plan.spec.user;
 
+    // Supplementary groups cannot be set if the user namespace has only one user.
     if plan.set_groups {
         let groups: Vec<_> = supplementary_gids.iter().copied().map(Gid::from_raw).collect();
         setgroups(&groups)
@@ -253,6 +257,7 @@ fn switch_user(plan: &ContainerPlan) -> Result<(), StartError> {
 /// Explains a failed switch to `identity`, which names a user or a group.
 fn identity_error(identity: &str, error: Errno) -> StartError {
     match error {
+        // The user namespace has no such id.
         Errno::EINVAL => {
             StartError::Impossible(format!("{identity} does not exist on this machine: {error}"))
         }
@@ -265,6 +270,7 @@ fn identity_error(identity: &str, error: Errno) -> StartError {
 fn restrict_capabilities(names: &[String]) -> Result<(), caps::errors::CapsError> {
     let allowed: Vec<Capability> =
         names.iter().filter_map(|name| format!("CAP_{name}").parse().ok()).collect();
+    // The argument `None` stands for the calling thread.
     for capability in caps::runtime::thread_all_supported() {
         if !allowed.contains(&capability) {
             caps::drop(None, CapSet::Bounding, capability)?;

@@ -104,6 +104,8 @@ impl Running {
             None => Ok(output),
             Some(StartError::NotFound(message)) => Err(ExecError::NotFound(message)),
             Some(StartError::NotPermitted(message)) => Err(ExecError::NotPermitted(message)),
+            // The container has ended while the command was joining it. `exit` is published only
+            // after the log is written, so the process itself is checked too.
             Some(_) if self.exit().is_some() || self.main_process_is_dead() => {
                 Err(ExecError::NotRunning)
             }
@@ -128,6 +130,7 @@ impl Running {
         let stdin = process.child.stdin.take().ok_or_else(no_pipes)?;
         let stdout = process.child.stdout.take().ok_or_else(no_pipes)?;
 
+        // The task owns the process from here on. Dropping it would kill the command.
         tokio::spawn(async move {
             let ended = process.child.wait().await;
             tracing::debug!(
@@ -149,9 +152,12 @@ impl Running {
         if self.exit().is_some() {
             return Err(ExecError::NotRunning);
         }
-        // The container must not be frozen while a process is between fork and exec.
+
+        // A process that is frozen between fork and exec would never report that it has started, so
+        // freezing waits for this lock.
         let _blocks_freezing = self.inner.spawn_lock.read().await;
 
+        // Each command gets two numbered files: its request, and one for a start error.
         let number = self.inner.exec_count.fetch_add(1, Ordering::Relaxed);
         let file_stem = self.inner.directory.join("joining").join(number.to_string());
         let request_file = file_stem.with_extension("json");
@@ -181,6 +187,7 @@ impl Running {
         stdin: &[u8],
         timeout: Duration,
     ) -> Result<ExecOutput, ExecError> {
+        // Read the PID first, because Tokio forgets it once the child has exited.
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
         if let Ok(output) = tokio::time::timeout(timeout, communicate(child, stdin)).await {
             return Ok(output?);
@@ -210,6 +217,7 @@ fn spawn_exec_process(
     fs::write(request_file, serde_json::to_vec(request)?)?;
 
     let pid_namespace = File::open(format!("/proc/{}/ns/pid", request.pid))?;
+    // This affects only the children of this thread, so `__exec` could not do it for itself.
     setns(pid_namespace, CloneFlags::CLONE_NEWPID)?;
 
     Command::new("/proc/self/exe")
@@ -240,6 +248,8 @@ async fn communicate(child: &mut Child, stdin: &[u8]) -> io::Result<ExecOutput> 
         stdout_result.and(stderr_result)
     });
 
+    // Either the pipes close first, or the command exits first. Both branches drop `transfer`,
+    // because it borrows `stdout` and `stderr`.
     let status = tokio::select! {
         transferred = &mut transfer => {
             transferred?;

@@ -103,20 +103,19 @@ pub(super) async fn add_loopback_address(handle: &Handle, address: Ipv4Addr) -> 
     handle.address().add(LOOPBACK, address.into(), HOST_PREFIX).execute().await.map_err(io_error)
 }
 
-/// Routes the unused addresses of a range to a dead end: a link on which nothing answers.
-/// A client that connects to one gets "no route to host" after a second.
+/// Routes the unused addresses of a range to a dead end: a link on which nothing answers. A client
+/// that connects to one, such as the address of a removed pod, gets "no route to host" after a
+/// second.
 ///
-/// Without a route, the error would arrive during the call of `connect`. Linux then goes on
-/// connecting and reports the socket as ready at once. Sentinels spin on such a socket, and other
-/// clients take it for connected.
+/// Without any route, a non-blocking `connect` would get that error before it returns. Linux then
+/// goes on connecting, but reports the socket as ready at once. A Sentinel polls such a socket in a
+/// busy loop, and other clients take it for connected.
 pub(super) async fn route_to_dead_end(
     handle: &Handle,
     range: Ipv4Addr,
     prefix: u8,
 ) -> io::Result<()> {
-    let mut peer =
-        LinkMessageBuilder::<LinkUnspec>::new().name("nobody").index(DEAD_END_PEER).build();
-    peer.header.index = DEAD_END_PEER;
+    let peer = LinkMessageBuilder::<LinkUnspec>::new().name("nobody").index(DEAD_END_PEER).build();
     let pair = LinkMessageBuilder::<LinkVeth>::new("nowhere", "nobody")
         .index(DEAD_END)
         .up()
@@ -135,25 +134,26 @@ pub(super) async fn route_to_dead_end(
 
 /// Connects a pod to the hub with a new veth pair.
 ///
-/// `index` is the interface index for the hub's end, and must be unused in the hub.
+/// `hub` and `pod` are netlink sockets in the two network namespaces. `hub_end_index` is the
+/// interface index for the hub's end, and must be unused in the hub. `node_address` is the source
+/// of the hub's own packets to the pod.
 pub(super) async fn connect_pod(
     hub: &Handle,
     pod: &Handle,
-    namespaces: &Namespaces,
-    index: u32,
-    address: Ipv4Addr,
+    pod_namespaces: &Namespaces,
+    hub_end_index: u32,
+    pod_address: Ipv4Addr,
     node_address: Ipv4Addr,
 ) -> io::Result<()> {
-    let macs = VethMacs::for_index(index);
-    let mut peer = LinkMessageBuilder::<LinkUnspec>::new()
+    let macs = VethMacs::for_index(hub_end_index);
+    let peer = LinkMessageBuilder::<LinkUnspec>::new()
         .name("eth0")
         .index(ETH0)
         .address(macs.pod_end.to_vec())
-        .setns_by_fd(namespaces.network().as_raw_fd())
+        .setns_by_fd(pod_namespaces.network().as_raw_fd())
         .build();
-    peer.header.index = ETH0;
-    let pair = LinkMessageBuilder::<LinkVeth>::new(&format!("v{index}"), "eth0")
-        .index(index)
+    let pair = LinkMessageBuilder::<LinkVeth>::new(&format!("v{hub_end_index}"), "eth0")
+        .index(hub_end_index)
         .address(macs.hub_end.to_vec())
         .up()
         .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
@@ -161,10 +161,10 @@ pub(super) async fn connect_pod(
     hub.link().add(pair).execute().await.map_err(io_error)?;
 
     let hub_side = async {
-        add_neighbour(hub, index, address, &macs.pod_end).await?;
-        add_pod_route(hub, index, address, node_address).await
+        add_neighbour(hub, hub_end_index, pod_address, &macs.pod_end).await?;
+        add_pod_route(hub, hub_end_index, pod_address, node_address).await
     };
-    let pod_side = configure_pod_end(pod, address, &macs.hub_end);
+    let pod_side = configure_pod_end(pod, pod_address, &macs.hub_end);
     tokio::try_join!(hub_side, pod_side)?;
     Ok(())
 }
@@ -172,10 +172,13 @@ pub(super) async fn connect_pod(
 /// Brings a pod's interfaces up, and gives the pod its address and a default route to the hub.
 async fn configure_pod_end(pod: &Handle, address: Ipv4Addr, hub_mac: &[u8]) -> io::Result<()> {
     bring_up(pod, LOOPBACK).await?;
-    // This cannot be done earlier: the kernel refuses a peer that comes up before its other end.
+    // `eth0` could not be created in the state "up": the kernel refuses that before the hub's end
+    // of the pair exists.
     bring_up(pod, ETH0).await?;
     pod.address().add(ETH0, address.into(), HOST_PREFIX).execute().await.map_err(io_error)?;
 
+    // The gateway's address only stands for the hub's MAC address. `onlink` makes the kernel accept
+    // a gateway that is in no subnet of the pod.
     add_neighbour(pod, ETH0, NEXT_HOP, hub_mac).await?;
     let default_route = RouteMessageBuilder::<Ipv4Addr>::new()
         .gateway(NEXT_HOP)

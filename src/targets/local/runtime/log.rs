@@ -60,9 +60,10 @@ async fn next_page(mut pipe: Receiver) -> io::Result<Option<(io::Cursor<Vec<u8>>
         return Ok(None);
     }
 
-    // A replica whose login is refused retries without a pause, and would occupy a core. Reading
-    // its log slowly slows that loop down.
+    // A replica whose login is refused retries without a pause, and would occupy a core. It logs
+    // each try, so it has to wait if its pipe is read slowly. A full page is the sign of that loop.
     if is_full && reports_refused_login(&page) {
+        // Once the container has ended, a pause would only delay the rest of its log.
         let is_closed = pipe.ready(Interest::READABLE).await?.is_read_closed();
         if !is_closed {
             crate::base::wait::pause(THROTTLE_PAUSE).await;
@@ -100,8 +101,8 @@ impl LogFollower {
     async fn next_chunk(mut self) -> io::Result<Option<(io::Cursor<Vec<u8>>, Self)>> {
         let mut writer_has_ended = false;
         loop {
-            // Check this before reading, so that an empty read proves that the rotated file is
-            // complete.
+            // Check this before reading. Otherwise the writer could append and rotate between an
+            // empty read and the check, and those last bytes would be skipped.
             let was_rotated = self.was_rotated().await?;
 
             let mut chunk = Vec::with_capacity(CHUNK_BYTES);
@@ -114,6 +115,7 @@ impl LogFollower {
             } else if writer_has_ended {
                 return Ok(None);
             } else {
+                // Wait for the next write. If the channel closes instead, read one last time.
                 writer_has_ended = self.changes.changed().await.is_err();
             }
         }

@@ -56,14 +56,18 @@ pub(super) fn enter(plan: &ContainerPlan) -> io::Result<()> {
     mount_sys(&root.join("sys"))?;
     mount_cgroup_files(&root.join("sys/fs/cgroup"), plan.spec.memory)?;
 
-    // Volumes are staged in /dev until the old root is gone. While the old root lies over the new
-    // one, a link such as `/var/run -> ../run` leads into it.
-    stage_volumes(&plan.spec.mounts, root)?;
+    // A volume's source can be reached only while the old root is there. Its target can be looked
+    // up only afterwards, or a link such as `/var/run -> ../run` would lead into the old root. So
+    // each volume is first mounted in /dev, and moved from there.
+    let volumes = &plan.spec.mounts;
+    stage_volumes(volumes, root)?;
     switch_root(root)?;
-    move_volumes_into_place(&plan.spec.mounts)?;
+    move_volumes_into_place(volumes)?;
 
+    // All directories must be created before the root becomes read-only.
     if plan.spec.root.read_only {
-        keep_writable(&plan.spec.root.volumes)?;
+        let writable_directories = &plan.spec.root.volumes;
+        keep_writable(writable_directories)?;
     }
     create_working_directory(&plan.spec.directory)?;
     if plan.spec.root.read_only {
@@ -81,12 +85,14 @@ fn mount_root(plan: &ContainerPlan) -> io::Result<()> {
     let root = &plan.root;
     let Some(overlay) = &plan.overlay else { return bind_writable(root, root) };
 
-    // Only a new root gets its directories restored. A kept one has the container's own changes,
-    // and its links may lead out of it.
-    let is_first_start = !overlay.upper.join("files").exists() && is_empty_directory(root)?;
+    // An earlier start has left either the upper layer of its overlay, or a copy of the image.
+    let has_earlier_overlay = overlay.upper.join("files").exists();
+    let is_first_start = !has_earlier_overlay && is_empty_directory(root)?;
     let is_kept = plan.spec.root.kept.is_some();
     mount_image(overlay, root, is_kept)?;
     create_system_directories(root)?;
+    // Only a new root gets its directories restored. A kept one has the container's own changes,
+    // such as a link in place of `/data`, which may lead out of the root.
     if is_first_start {
         restore_directories(overlay, root)?;
     }
@@ -110,12 +116,14 @@ fn mount_image(overlay: &OverlayLayers, root: &Path, is_kept: bool) -> io::Resul
         return bind_writable(root, root);
     }
 
+    // First choice: an overlay with its upper layer on disk.
     let Err(error) = mount_overlay(lower, upper, root) else { return Ok(()) };
     if is_kept {
         tracing::debug!(%error, "a container's files are a copy of its image");
         return mount_copy(lower, root);
     }
 
+    // Second choice: the same overlay with its upper layer in memory.
     tracing::debug!(%error, "a container's files are kept in memory");
     mount_tmpfs(upper, MsFlags::MS_NOSUID | MsFlags::MS_NODEV, "mode=755")
         .map_err(context("mounting memory for a container's files"))?;
@@ -223,13 +231,15 @@ fn stage_volumes(volumes: &[Mount], root: &Path) -> io::Result<()> {
 /// Makes `root` the `/` of this mount namespace, and unmounts the old one.
 fn switch_root(root: &Path) -> io::Result<()> {
     chdir(root).map_err(context("entering the root"))?;
+    // With "." twice, the old root is mounted over the new one. The unmount then uncovers that.
     pivot_root(".", ".").map_err(context("changing the root"))?;
     umount2(".", MntFlags::MNT_DETACH).map_err(context("letting go of the old root"))
 }
 
 /// Moves the staged volumes from `/dev` to their targets.
 fn move_volumes_into_place(volumes: &[Mount]) -> io::Result<()> {
-    // Relative names still work if a volume hides /dev.
+    // A volume may be mounted at /dev itself, and hide the other staged ones. They can still be
+    // reached from the working directory.
     chdir("/dev").map_err(context("entering /dev"))?;
 
     for (index, volume) in volumes.iter().enumerate() {
@@ -275,8 +285,8 @@ fn bind_read_only(source: &Path, target: &Path) -> io::Result<()> {
     bind(source, target, read_only)
 }
 
-/// Bind-mounts `source` at `target`. The bind is recursive, because the kernel locks the machine's
-/// mounts to each other.
+/// Bind-mounts `source` at `target`, with all mounts below it. In a user namespace the kernel
+/// refuses to bind a mount of the machine without those.
 fn bind(source: &Path, target: &Path, read_only: bool) -> io::Result<()> {
     mount(Some(source), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)
         .map_err(context(format!("mounting {} at {}", source.display(), target.display())))?;
@@ -284,7 +294,8 @@ fn bind(source: &Path, target: &Path, read_only: bool) -> io::Result<()> {
 }
 
 fn remount_read_only(target: &Path) -> io::Result<()> {
-    // A remount must repeat the flags that the machine has locked.
+    // A user namespace may not clear flags such as `nosuid` on a mount that comes from the machine.
+    // A remount clears each flag that it does not name, so it must repeat these.
     const LOCKABLE_FLAGS: [(FsFlags, MsFlags); 6] = [
         (FsFlags::ST_NOSUID, MsFlags::MS_NOSUID),
         (FsFlags::ST_NODEV, MsFlags::MS_NODEV),

@@ -3,6 +3,9 @@
 //! Its centre is the hub, a network namespace to which every pod is connected. The hub routes
 //! between the pods, runs the DNS resolver, and holds the nftables rules for Services, network
 //! policies and cut links. A cut link is a simulated fault that drops packets between two pods.
+//!
+//! The hub also plays the host of Compose containers, which they reach at [`HOST_GATEWAY`]. It has
+//! no route to the outside, and refuses every port that is not published.
 
 use super::{
     Isolation, Names, ServiceRule,
@@ -70,7 +73,8 @@ impl Network {
     /// The node's own address. It is the source of probes, and of a pod's connections to itself
     /// through a Service.
     pub const NODE: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 1);
-    /// The ClusterIP at which the resolver answers, on port 53 by UDP and TCP.
+    /// The ClusterIP at which the resolver answers, on port 53 by UDP and TCP. Like that of a
+    /// Service, it is translated to a real address, [`Self::NAME_SERVER`].
     pub const RESOLVER: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
     /// The resolver's own address in the pod range. Network policies apply to this address.
     pub const NAME_SERVER: Ipv4Addr = Ipv4Addr::new(10, 244, 255, 254);
@@ -86,8 +90,8 @@ impl Network {
             .await
             .map_err(|error| network_error("making the namespace", name, error))?;
 
-        // The hub also acts as the host of Compose containers. It has no route to the outside, and
-        // refuses every port that is not published.
+        // No interface has a ClusterIP, because nftables rules translate them. The hub still needs
+        // a route to them, or it could not send its own packets there.
         let (range, prefix) = services::CLUSTER_IPS;
         let cluster_ips = LoopbackRoute { range, prefix, source: Self::NODE };
         link::set_up_loopback(&netlink, &Self::HUB_ADDRESSES, cluster_ips)
@@ -98,8 +102,9 @@ impl Network {
         link::route_to_dead_end(&netlink, pod_range, pod_prefix)
             .await
             .map_err(|error| network_error("making the link that leads nowhere", name, error))?;
-        // Send only one ARP request on that dead-end link. It times out after a second, which is as
-        // long as a connection attempt waits before it retries.
+        // A connection to an unused pod address fails when its ARP requests on that dead-end link,
+        // `nowhere`, time out. Send only one. It times out after a second, which is as long as a
+        // connection attempt waits before it retries.
         hub.inside(|| set_sysctls(&[("net/ipv4/neigh/nowhere/mcast_solicit", "1")]))
             .await
             .map_err(|error| network_error("setting it up", name, error))?;
@@ -120,6 +125,8 @@ impl Network {
             names,
             _resolver: resolver,
         };
+
+        // Even without Services, this loads the rule that leads to the resolver.
         network.set_services(&[]).await?;
         Ok(Arc::new(network))
     }
@@ -138,8 +145,8 @@ impl Network {
         .await
     }
 
-    /// Adds an address to the hub. As with the gateway, a connection to it reaches a published port
-    /// or is refused.
+    /// Adds an address at which Compose containers reach their host. As with [`HOST_GATEWAY`], a
+    /// connection to it reaches a published port or is refused.
     ///
     /// # Errors
     /// [`TargetError::Broken`] if the kernel refuses.
@@ -255,6 +262,7 @@ impl Network {
         let mut removed_pods = self.removed_pods.lock().unwrap_or_else(PoisonError::into_inner);
         removed_pods.push(pod);
         if removed_pods.len() >= MAX_REMOVED_PODS {
+            // Dropping the namespaces closes them, and the kernel then deletes their veth pairs.
             removed_pods.clear();
         }
     }

@@ -74,6 +74,7 @@ impl Block {
 
     /// Returns the range with this prefix length that contains `address`.
     fn containing(address: Ipv4Addr, prefix: u8) -> Self {
+        // The prefix length 0 would shift by all 32 bits, which overflows. Its mask is 0.
         let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
         let first_address = Ipv4Addr::from(u32::from(address) & mask);
         Self(first_address, prefix)
@@ -128,8 +129,9 @@ pub(super) fn rules(table: &str, isolations: &[Isolation], node: Ipv4Addr) -> St
         }
     }
 
-    // The chain `judge` sends a new connection to the chain of its source, then to that of its
-    // destination.
+    // The chain `judge` sends a new connection to the chain of its source (`saddr`), then to that
+    // of its destination (`daddr`). The hook `forward` has the packets between pods, and `input`
+    // those to an address of this namespace, such as the DNS resolver's.
     let dispatch = dispatch_rule("saddr", &egress_jumps) + &dispatch_rule("daddr", &ingress_jumps);
     let _ = writeln!(
         rules,
@@ -158,6 +160,7 @@ fn write_pod_chain(rules: &mut String, number: usize, isolation: &Isolation) {
         Direction::Egress => "daddr",
     };
 
+    // The first rule lets the pod reach itself.
     let _ = writeln!(rules, " chain p{number} {{\n  ip {peer_field} {} return", isolation.pod);
     for allowed in &isolation.allowed {
         let peers = peers_condition(&allowed.peers, peer_field);

@@ -21,9 +21,11 @@ use std::{
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// After more SIGSTOPs than this, a process in uninterruptible sleep counts as stopped. It waits in
-/// the kernel for a stopped process (a child before its exec), and will stop before it runs another
-/// instruction of its own.
+/// After more SIGSTOPs than this, a process in uninterruptible sleep counts as stopped.
+///
+/// For example, a parent waits in that state until its new child calls exec. If the child is
+/// stopped first, the parent never shows as stopped, and a freeze would time out. It will still
+/// stop before it runs another instruction of its own.
 const MAX_STOP_ATTEMPTS: usize = 20;
 
 /// One process, as the node sees it.
@@ -106,9 +108,9 @@ pub(super) fn send_signal(pid: i32, signal: Signal) -> io::Result<()> {
 
 /// Stops all processes of the namespace, and waits until each of their threads has stopped.
 pub(super) async fn freeze(namespace: &str) -> Result<(), FreezeError> {
-    let mut attempts = BTreeMap::new();
+    let mut stops_sent_by_pid = BTreeMap::new();
     repeat_until_none_left("every process to be stopped", || {
-        stop_running(list_in_namespace(namespace), &mut attempts)
+        stop_running(list_in_namespace(namespace), &mut stops_sent_by_pid)
     })
     .await
 }
@@ -126,12 +128,15 @@ pub(super) async fn thaw(namespace: &str) -> Result<(), FreezeError> {
 /// They are stopped first, so that none can start a new process that would be missed.
 pub(super) async fn kill_tree(namespace: &str, root: i32) -> Result<(), FreezeError> {
     let mut tree = BTreeSet::from([root]);
-    let mut attempts = BTreeMap::new();
+    let mut stops_sent_by_pid = BTreeMap::new();
     repeat_until_none_left("the command to be stopped", || {
         let mut processes = list_in_namespace(namespace);
-        grow_tree(&mut tree, root, &processes);
+        // A command starts its own session, whose id is its PID. The session also has the
+        // descendants whose parent has exited.
+        let session = root;
+        grow_tree(&mut tree, session, &processes);
         processes.retain(|process| tree.contains(&process.pid));
-        stop_running(processes, &mut attempts)
+        stop_running(processes, &mut stops_sent_by_pid)
     })
     .await?;
 
@@ -169,15 +174,14 @@ fn signal_matching(
     Ok(matching)
 }
 
-/// Sends SIGSTOP to the processes that are still running, and returns them. `attempts` counts the
-/// signals by PID.
+/// Sends SIGSTOP to the processes that are still running, and returns them.
 fn stop_running(
     processes: Vec<ProcessInfo>,
-    attempts: &mut BTreeMap<i32, usize>,
+    stops_sent_by_pid: &mut BTreeMap<i32, usize>,
 ) -> io::Result<Vec<ProcessInfo>> {
     let mut running = Vec::new();
     for process in processes {
-        let signals_sent = attempts.entry(process.pid).or_default();
+        let signals_sent = stops_sent_by_pid.entry(process.pid).or_default();
         let sleep_counts_as_stopped = *signals_sent > MAX_STOP_ATTEMPTS;
         if !is_stopped(process.pid, sleep_counts_as_stopped) {
             *signals_sent += 1;
@@ -191,6 +195,7 @@ fn stop_running(
 /// Whether every thread of the process has stopped or ended.
 fn is_stopped(pid: i32, sleep_counts_as_stopped: bool) -> bool {
     let Ok(threads) = fs::read_dir(Path::new("/proc").join(pid.to_string()).join("task")) else {
+        // The process is gone.
         return true;
     };
     threads

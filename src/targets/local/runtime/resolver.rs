@@ -134,16 +134,19 @@ async fn serve_tcp_client(mut stream: TcpStream, names: SharedNames) {
 
 /// Returns the reply to one DNS message, or `None` if the message is not a query.
 ///
-/// `rotation` decides which address comes first in the reply.
+/// `rotation` counts the queries so far. It decides which address comes first, so that clients
+/// spread over the addresses of a name.
 fn answer(message: &[u8], names: &Names, rotation: usize, is_udp: bool) -> Option<Vec<u8>> {
     let Ok(query) = Packet::parse(message) else {
-        // We have no records of a type that the parser does not know. Say so rather than let the
-        // client wait.
+        // The query may ask for a type of record that the parser does not know. We have no such
+        // records, but without a reply the client would wait for its timeout.
         return not_implemented_reply(message);
     };
     if query.has_flags(PacketFlag::RESPONSE) {
         return None;
     }
+
+    // With the extension EDNS, a client says that it takes larger UDP replies.
     let udp_limit = match query.opt() {
         Some(edns) => usize::from(edns.udp_packet_size).max(UDP_LIMIT),
         None => UDP_LIMIT,
@@ -160,6 +163,7 @@ fn answer(message: &[u8], names: &Names, rotation: usize, is_udp: bool) -> Optio
 
     let bytes = reply.build_bytes_vec_compressed().ok()?;
     if is_udp && bytes.len() > udp_limit {
+        // A truncated reply makes the client ask again over TCP.
         reply.answers.clear();
         reply.set_flags(PacketFlag::TRUNCATION);
         return reply.build_bytes_vec_compressed().ok();
@@ -203,6 +207,7 @@ fn not_implemented_reply(message: &[u8]) -> Option<Vec<u8>> {
     let mut reply = header.to_vec();
     reply[2] = RESPONSE | (query_flags & OPCODE_AND_RECURSION_DESIRED);
     reply[3] = RECURSION_AVAILABLE | NOT_IMPLEMENTED;
+    // The reply has no records, so all counts are 0.
     reply[4..].fill(0);
     Some(reply)
 }
@@ -219,33 +224,34 @@ fn find_records<'a>(
 ) -> Vec<ResourceRecord<'a>> {
     let mut records = Vec::new();
     // The current name, both as a key of `names` and as it is spelled in the reply.
-    let mut key = asked_name.to_owned();
-    let mut owner = question.qname.clone().into_owned();
+    let mut current_key = asked_name.to_owned();
+    let mut current_name = question.qname.clone().into_owned();
 
     for _ in 0..MAX_ALIAS_CHAIN {
-        let Some(target) = names.aliases.get(&key) else { break };
+        let Some(target) = names.aliases.get(&current_key) else { break };
         let Some(target_name) = parse_name(target) else { break };
-        records.push(new_record(&owner, RData::CNAME(CNAME(target_name.clone()))));
+        records.push(new_record(&current_name, RData::CNAME(CNAME(target_name.clone()))));
+        // A client that asks for the alias itself does not want it followed.
         if question.qtype == QTYPE::TYPE(TYPE::CNAME) {
             return records;
         }
-        key = target.trim_end_matches('.').to_ascii_lowercase();
-        owner = target_name;
+        current_key = target.trim_end_matches('.').to_ascii_lowercase();
+        current_name = target_name;
     }
 
     let wants = |kind: TYPE| question.qtype == QTYPE::TYPE(kind) || question.qtype == QTYPE::ANY;
     let mut record_data = Vec::new();
     if wants(TYPE::A) {
-        record_data.extend(address_data(&key, names, rotation));
+        record_data.extend(address_data(&current_key, names, rotation));
     }
     if wants(TYPE::SRV) {
-        record_data.extend(service_data(&key, names));
+        record_data.extend(service_data(&current_key, names));
     }
     if wants(TYPE::PTR) {
-        record_data.extend(pointer_data(&key, names));
+        record_data.extend(pointer_data(&current_key, names));
     }
 
-    records.extend(record_data.into_iter().map(|data| new_record(&owner, data)));
+    records.extend(record_data.into_iter().map(|data| new_record(&current_name, data)));
     records
 }
 

@@ -56,9 +56,11 @@ const SHARED_ETC_ENTRIES: [&str; 9] = [
 /// container or the kernel writes. A program's directory is never mounted below these.
 const RESERVED_DIRECTORIES: [&str; 5] = ["root", "tmp", "dev", "proc", "run"];
 /// A program's directory that would be in a reserved directory is mounted below this one instead.
+/// For example, `/tmp/build/redis` appears at `/opt/tmp/build/redis`.
 const RELOCATION_DIRECTORY: &str = "opt";
-/// Neither these top-level directories nor their children are mounted just because they hold a
-/// program. They hold too much else.
+/// The top-level directories whose children hold much more than one program. For
+/// `/home/user/redis-cli`, mounting `/home/user` would show the container all the user's files.
+/// Only deeper ones are mounted.
 const COMMON_DIRECTORIES: [&str; 12] =
     ["etc", "home", "root", "tmp", "var", "run", "dev", "proc", "sys", "data", "mnt", "srv"];
 
@@ -77,18 +79,18 @@ pub(super) fn build(
     let root = directory.join("root");
     make_directory(&root, 0o755)?;
 
-    let mut overlay = None;
-    let mut binds = Vec::new();
-    // `lower` is the unpacked image, if the container has one.
-    match spec.root.lower.take() {
-        Some(image) => overlay = Some(prepare_overlay(&mut spec, image, directory)?),
+    let unpacked_image = spec.root.lower.take();
+    let (overlay, binds) = match unpacked_image {
+        Some(image) => (Some(prepare_overlay(&mut spec, image, directory)?), Vec::new()),
         None => {
             let layout = RootLayout { root: root.clone(), usr_local: directory.join("local") };
-            binds = build_from_machine(&layout, &spec, has_many_users)?;
+            let binds = build_from_machine(&layout, &spec, has_many_users)?;
             mount_files_over_etc_volume(&mut spec, directory)?;
+            (None, binds)
         }
-    }
+    };
 
+    // The plan has its mount targets relative to the root, and an absolute working directory.
     for mount in &mut spec.mounts {
         mount.target = below_root(&mount.target);
     }
@@ -107,6 +109,7 @@ fn prepare_overlay(
     let upper = directory.join("upper");
     make_directory(&upper, 0o755)?;
 
+    // The pod's files are mounted first, so that a volume at the same path hides them.
     let mut mounts = write_pod_files(spec, &directory.join("files"))?;
     mounts.append(&mut spec.mounts);
     spec.mounts = mounts;
@@ -241,7 +244,8 @@ fn share_system_directories(layout: &RootLayout) -> io::Result<Vec<Mount>> {
 
     let source = layout.usr_local.clone();
     binds.push(Mount { source, target: "usr/local".into(), read_only: false });
-    // The machine's cache of libraries may name some of these.
+    // The container's `/usr/local` hides the machine's. But the machine's `ld.so.cache`, which the
+    // container uses too, may name libraries in `/usr/local/lib`.
     if Path::new("/usr/local/lib").is_dir() {
         binds.push(read_only_bind("/usr/local/lib", "usr/local/lib"));
     }
@@ -250,7 +254,8 @@ fn share_system_directories(layout: &RootLayout) -> io::Result<Vec<Mount>> {
 
 /// Mounts each entry of the machine's `/usr` into the container's own `usr` directory.
 ///
-/// This is for a machine without `/usr/local`, since no mount point can be created in its `/usr`.
+/// This is for a machine without `/usr/local`. If its `/usr` were mounted as a whole, that would be
+/// read-only, and the mount point for the container's `/usr/local` could not be created.
 fn share_usr_by_entry(usr: &Path, binds: &mut Vec<Mount>) -> io::Result<()> {
     for entry in fs::read_dir("/usr")? {
         let entry = entry?;
@@ -281,6 +286,7 @@ fn populate_etc(
 
         // Follow links: `localtime` leads to a file in `/usr`.
         let Ok(metadata) = fs::metadata(&source) else { continue };
+        // Create an empty mount point of the same kind as the source.
         if metadata.is_dir() {
             make_directory(&etc.join(name), 0o755)?;
         } else {
@@ -331,6 +337,7 @@ fn install_programs(
         let program = fs::canonicalize(path).map_err(|error| {
             io::Error::new(error.kind(), format!("the program {}: {error}", path.display()))
         })?;
+        // A name such as `/bin/sh` is a path of its own, which `join` keeps as it is.
         let target = below_root(&Path::new("/usr/local/bin").join(name));
         if is_already_in_place(&program, &target) {
             continue;
@@ -341,15 +348,17 @@ fn install_programs(
         };
 
         let directory_mount = program_directory_mount(&program, spec);
-        let directory = directory_mount.as_ref().map(|mount| mount.source.as_path());
+        let program_directory = directory_mount.as_ref().map(|mount| mount.source.as_path());
         // A Python script needs its virtual environment at the original path.
-        let python_folders = virtual_env::required_folders(&program, directory);
+        let python_folders = virtual_env::required_folders(&program, program_directory);
 
-        if !is_runnable_by_all(directory, &program)? {
+        if !is_runnable_by_all(program_directory, &program)? {
             copy_program(program, target_on_disk, &mut copies)?;
         } else if let Some(mount) = bind_containing(binds, &program) {
+            // The container already sees the program, for example in `/usr/bin`.
             symlink(path_in_container(&program, &mount.source, &mount.target)?, target_on_disk)?;
         } else if let Some(mount) = directory_mount {
+            // Mount the program's directory, such as `/opt/redis`, and link into it.
             make_directories(&layout.root.join(&mount.target))?;
             symlink(path_in_container(&program, &mount.source, &mount.target)?, target_on_disk)?;
             binds.push(mount);
@@ -509,6 +518,7 @@ fn file_mode(path: &Path) -> io::Result<u32> {
 }
 
 fn set_owner(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
+    // This process is root in its user namespace, so its new files already belong to root.
     if uid == 0 && gid == 0 {
         return Ok(());
     }

@@ -155,8 +155,10 @@ async fn launch(
     cgroup: Option<Arc<Cgroup>>,
 ) -> Result<Running, StartError> {
     let (log_reader, log_writer) = io::pipe()?;
-    // A program may reopen /dev/stdout, and needs permission for that.
-    if super::facts().run_as_user.is_ok() {
+    // A program with `logfile /dev/stdout` opens this pipe again, so the pipe must belong to the
+    // container's user. On a machine that allows only one user, it already does.
+    let has_many_users = super::facts().run_as_user.is_ok();
+    if has_many_users {
         let (uid, ..) = spec.user;
         nix::unistd::fchown(&log_writer, Some(uid.into()), None).map_err(io::Error::from)?;
     }
@@ -176,7 +178,9 @@ async fn launch(
     if let Some(mut stdout) = child.stdout.take() {
         stdout.read_to_end(&mut error_json).await?;
     }
-    // The process is not reaped yet, so it is in /proc even if it has ended already.
+
+    // The process is not reaped yet, so it is in /proc even if it has ended already. A start error
+    // is reported first, so these two results are unwrapped only after it.
     let process = processes::process(pid);
     let pid_namespace = processes::pid_namespace(pid);
     if !error_json.is_empty() {
@@ -189,6 +193,7 @@ async fn launch(
 
     let inner = MainProcess {
         pid,
+        // If the name cannot be read, the empty one matches no process.
         pid_namespace: pid_namespace.unwrap_or_default(),
         namespaces: namespaces.clone(),
         directory: directory.to_owned(),
@@ -272,6 +277,7 @@ async fn clean_up(directory: &Path, cgroup: Option<&Cgroup>) -> io::Result<()> {
     let Some(name) = directory.file_name() else { return Ok(()) };
     let trashed = trash.join(name);
     match tokio::fs::rename(directory, &trashed).await {
+        // The directory was never created, or an earlier call has removed it.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     }
@@ -362,6 +368,7 @@ impl Running {
     /// Whether the main process is stopped.
     #[must_use]
     pub fn frozen(&self) -> bool {
+        // `T` is the state "stopped". The start time rules out a later process with the same PID.
         processes::process(self.inner.pid).is_some_and(|process| {
             process.state == 'T' && process.start_ticks == self.inner.start_ticks
         })

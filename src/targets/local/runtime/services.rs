@@ -42,8 +42,9 @@ struct ServiceChains {
 /// Established ones keep their endpoint, as with kube-proxy.
 ///
 /// * A ClusterIP that has no endpoints or does not exist refuses connections at once.
-/// * Such a ClusterIP also refuses a UDP client that it has answered before. Unlike with
-///   kube-proxy, a UDP client keeps an endpoint that has left, as long as other endpoints remain.
+/// * That holds for a UDP client too, even if the Service has answered it before.
+/// * As long as a Service has endpoints, a UDP client stays with its first one, even after that one
+///   has left. This differs from kube-proxy.
 /// * Endpoints are chosen at random, or by the client's address with session affinity.
 /// * The DNS resolver is reached through its ClusterIP, like the pods of a cluster's DNS server.
 /// * A pod that reaches itself through its Service sees `node` as the source. Otherwise it would
@@ -70,6 +71,11 @@ pub(super) fn services_script(
         format!("  ip daddr {} dnat to {}\n", Network::RESOLVER, Network::NAME_SERVER);
     let refuse = refusal_rules();
 
+    // The table is declared before it is deleted, because deleting a missing table is an error.
+    //
+    // Chains with a lower priority run first. A pod's packet meets `refuse_datagrams`, is
+    // translated to an endpoint in `prerouting`, and is refused in `refuse_forwarded` if it still
+    // has a ClusterIP. `output` and `refuse_own` do the last two steps for the node's own packets.
     format!(
         "table ip services\n\
          delete table ip services\n\
@@ -164,8 +170,8 @@ impl ServiceChains {
 
     /// Returns the rules that refuse UDP packets to a ClusterIP and port without endpoints.
     ///
-    /// They must run before addresses are translated, because the kernel remembers the endpoint for
-    /// each UDP client's port.
+    /// They must run before addresses are translated. The kernel remembers the endpoint of each UDP
+    /// client, and would go on sending its packets there after the last endpoint has left.
     fn udp_filter_rules(&self) -> String {
         let mut accept = String::new();
         for &Frontend { protocol, address, port } in &self.frontends {
@@ -189,6 +195,7 @@ fn forwarding_rule(service: &ServiceRule, protocol: &str) -> String {
     }
 
     let count = service.endpoints.len();
+    // The choice is the index of an endpoint: a hash of the client's address, or a random number.
     let choice = if service.client_affinity {
         format!("jhash ip saddr mod {count} seed 0x1")
     } else {

@@ -23,15 +23,16 @@ const FS_GROUP_DIRECTORY_BITS: u32 = 0o2770;
 /// The mode bits that `fsGroup` adds to a file: read and write for owner and group.
 const FS_GROUP_FILE_BITS: u32 = 0o660;
 
-/// Returns the directory of a volume. The first call creates it, owned by root.
-///
-/// A provisioner's volume has the mode 0755, and an `emptyDir` has 0777.
+/// Returns the directory of a volume. The first call creates it, owned by root and with the
+/// permissions `mode`: 0755 for a persistent volume, and 0777 for an `emptyDir`.
 ///
 /// # Errors
 /// If the name points outside the volumes' directory, or the directory cannot be created.
 pub fn directory(name: &str, mode: u32) -> io::Result<PathBuf> {
     let path = volume_path(name)?;
     if !path.exists() {
+        // Missing parents get 0755. The volume's own mode is set afterwards, because the umask
+        // would clear some of its bits at creation.
         DirBuilder::new().recursive(true).mode(0o755).create(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(mode))?;
     }
@@ -49,6 +50,7 @@ pub fn directory(name: &str, mode: u32) -> io::Result<PathBuf> {
 pub fn memory(name: &str, mode: u32, size_limit: Option<u64>) -> io::Result<PathBuf> {
     let path = volume_path(name)?;
     if !path.exists() {
+        // Create the mount point.
         directory(name, mode)?;
 
         let size_option = match size_limit {
@@ -97,7 +99,8 @@ impl Volume for MemoryVolume {
 
     fn resize(&self, bytes: u64) -> Result<(), TargetError> {
         loop {
-            // The size is at least 1, because 0 would mean no limit.
+            // A tmpfs cannot shrink below its content. The size is also at least 1, because 0 would
+            // mean no limit.
             let size = bytes.max(self.used()?).max(1);
             let flags = MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
             let options = format!("size={size}");
@@ -113,9 +116,12 @@ impl Volume for MemoryVolume {
     }
 }
 
-/// Removes a directory, and first unmounts the volumes that [`memory`] created below it.
+/// Removes a directory that holds volumes, such as all those of a pod. It first unmounts the
+/// volumes that [`memory`] created below it, because a mount point cannot be deleted.
 pub(in crate::targets::local) fn remove_with_mounts(name: &str) -> io::Result<()> {
     let path = volume_path(name)?;
+    // If the directory cannot be listed, for example because it is missing, `remove` decides
+    // whether that is an error.
     let Ok(entries) = fs::read_dir(&path) else { return remove(name) };
 
     for entry in entries {
@@ -135,7 +141,8 @@ pub(in crate::targets::local) fn remove_with_mounts(name: &str) -> io::Result<()
     remove(name)
 }
 
-/// Removes a volume with everything in it. A missing volume is not an error.
+/// Removes a volume with everything in it, and unmounts it first if it is a tmpfs. A missing volume
+/// is not an error.
 ///
 /// # Errors
 /// If the name points outside the volumes' directory, or the volume cannot be removed.
@@ -153,7 +160,8 @@ pub fn remove(name: &str) -> io::Result<()> {
     }
 }
 
-/// Gives a whole tree to a group and lets that group write, as `fsGroup` asks.
+/// Gives a whole tree to a group and lets that group write, as the kubelet does for a pod with
+/// `securityContext.fsGroup`.
 ///
 /// # Errors
 /// If a file cannot be changed, or the group does not exist here.

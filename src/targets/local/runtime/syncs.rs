@@ -6,8 +6,11 @@
 //! child.
 //!
 //! The volume's content at the start counts as synced. Renames, deletions and overwrites are never
-//! undone. Once the caller closes the tracer's standard input, a thread that begins a sync stays
-//! stopped.
+//! undone.
+//!
+//! Just before the power cut, the caller closes the tracer's standard input. From then on, a thread
+//! that begins a sync stays stopped. Stopping a node takes time, and a sync during that time would
+//! save the writes that the power cut is meant to lose.
 
 use nix::{
     errno::Errno,
@@ -80,7 +83,9 @@ struct SystemCall {
 
 /// The entry point of [`SYNCS_SUBCOMMAND`].
 pub(in crate::targets::local) fn main(volume: &str, pids: &[OsString]) -> ExitCode {
-    let dropped_bytes = if volume.is_empty() {
+    let only_tests_permission = volume.is_empty();
+    let dropped_bytes = if only_tests_permission {
+        // This call fails if the machine forbids ptrace. Success is reported as 0 dropped bytes.
         ptrace::traceme().map(|()| 0).map_err(io::Error::from)
     } else {
         trace(volume, pids)
@@ -106,8 +111,8 @@ fn print_report(report: &TracerReport) -> io::Result<()> {
     reason = "the tracer is a process of its own, which holds on to the volume in this way"
 )]
 fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
-    // From here on the volume is addressed as `.`, because a container may replace a part of the
-    // volume's path by a symbolic link.
+    // From here on the volume is addressed as `.`. A container may replace a part of the volume's
+    // path by a symbolic link, and the path would then lead to other files.
     env::set_current_dir(volume)?;
 
     let mut threads = HashSet::new();
@@ -116,11 +121,11 @@ fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
         // Repeat, because a thread may start another one before it is attached.
         while attach_new_threads(&task_directory, &mut threads)? {}
     }
-    let mut synced = current_lengths(&regular_files(Path::new("."))?)?;
+    let mut synced_lengths = current_lengths(&regular_files(Path::new("."))?)?;
     print_report(&TracerReport::Attached)?;
 
-    track_syncs(&mut synced)?;
-    discard_unsynced(Path::new("."), &synced)
+    track_syncs(&mut synced_lengths)?;
+    discard_unsynced(Path::new("."), &synced_lengths)
 }
 
 /// Attaches to the threads that are not in `known_threads` yet, and returns whether there were any.
@@ -142,7 +147,12 @@ fn attach_new_threads(task_directory: &Path, known_threads: &mut HashSet<Pid>) -
             continue;
         }
 
+        // `interrupt` stops the thread once, so that `wait_for_system_call` can resume it with
+        // stops at every system call.
         let attached = ptrace::seize(thread, options).and_then(|()| ptrace::interrupt(thread));
+        // `EPERM` usually means that tracing is forbidden. But it is also the answer for a thread
+        // that has just ended, or that the kernel has attached already because a traced thread
+        // started it. Those two cases are harmless.
         if attached == Err(Errno::EPERM) && has_ended_or_is_attached(&task.path()) {
             continue;
         }
@@ -158,12 +168,13 @@ fn has_ended_or_is_attached(thread_directory: &Path) -> bool {
     has_ended || status.contains(&format!("TracerPid:\t{}\n", std::process::id()))
 }
 
-/// Updates `synced` after each successful sync, until no traced thread is left.
+/// Updates `synced_lengths` after each successful sync, until no traced thread is left.
 ///
 /// A sync covers the data that had been written when it began.
-fn track_syncs(synced: &mut FileLengths) -> io::Result<()> {
+fn track_syncs(synced_lengths: &mut FileLengths) -> io::Result<()> {
     let mut syncs_in_progress = HashMap::<Pid, FileLengths>::new();
-    // This thread finishes when standard input is closed.
+    // This helper thread only finishes when standard input is closed, which is the caller's request
+    // to hold all further syncs.
     let stdin_reader =
         std::thread::Builder::new().spawn(|| io::copy(&mut io::stdin(), &mut io::sink()))?;
 
@@ -174,8 +185,9 @@ fn track_syncs(synced: &mut FileLengths) -> io::Result<()> {
         // A thread stops twice for each system call: at its entry and at its exit. So the next stop
         // of a thread with a sync in progress is the end of that sync.
         if let Some(covered_lengths) = syncs_in_progress.remove(&thread) {
-            if call.result == 0 {
-                synced.extend(covered_lengths);
+            let has_succeeded = call.result == 0;
+            if has_succeeded {
+                synced_lengths.extend(covered_lengths);
             }
             print_report(&TracerReport::SyncEnded)?;
         } else if let Some(paths) = files_synced_by(thread, &call)? {
@@ -188,6 +200,7 @@ fn track_syncs(synced: &mut FileLengths) -> io::Result<()> {
             print_report(&TracerReport::SyncBegan)?;
         }
 
+        // Resume the thread until its next stop at a system call.
         unless_gone(ptrace::syscall(thread, None))?;
     }
 }
@@ -244,11 +257,13 @@ fn read_system_call(thread: Pid) -> nix::Result<SystemCall> {
 }
 
 /// Truncates each file of the volume to its synced length, and returns the number of bytes lost.
-fn discard_unsynced(volume: &Path, synced: &FileLengths) -> io::Result<u64> {
+fn discard_unsynced(volume: &Path, synced_lengths: &FileLengths) -> io::Result<u64> {
     let mut dropped_bytes = 0;
     for path in regular_files(volume)? {
         let metadata = fs::symlink_metadata(&path)?;
-        let synced_length = synced.get(&InodeId::new(&metadata)).map_or(0, |file| file.length);
+        // A file that was created after the start and never synced loses all its content.
+        let synced_length =
+            synced_lengths.get(&InodeId::new(&metadata)).map_or(0, |file| file.length);
         if synced_length < metadata.len() {
             let file = File::options().write(true).custom_flags(libc::O_NOFOLLOW).open(&path)?;
             file.set_len(synced_length)?;

@@ -1,9 +1,9 @@
 //! Refuses updates that change an immutable field. The local target runs pods on this machine
 //! without a cluster, so it has its own API server, which makes these checks.
 //!
-//! Each rule builds its own refusal, even where a helper could do it. The reason is the test in the
-//! module `differential`: it tracks refusals by source line, and checks that the real API server
-//! confirms each of them.
+//! Several checks repeat the same call of `invalid` on purpose. The test in the module
+//! `differential` tells refusals apart by the source line of that call, and checks that the real
+//! API server confirms each. With a shared helper, they would all count as one.
 
 use super::{
     super::{
@@ -26,7 +26,8 @@ const MUTABLE_STATEFUL_SET_FIELDS: &[&str] = &[
     "minReadySeconds",
 ];
 
-/// Fields for which an empty value differs from a missing one.
+/// Fields for which an empty value differs from a missing one. For example, `storageClassName: ""`
+/// means no class, while a claim without the field gets the default class.
 const SIGNIFICANT_WHEN_EMPTY: &[&str] = &["storageClassName", "affinity"];
 
 /// Refuses an update that the API server would refuse.
@@ -58,6 +59,7 @@ fn check_selector(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
 
 fn check_job(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     let mut immutable = vec!["/spec/selector", "/spec/template"];
+    // Only an indexed Job may change its number of completions.
     if text(after, "/spec/completionMode") != "Indexed" {
         immutable.push("/spec/completions");
     }
@@ -125,6 +127,7 @@ fn immutable_stateful_set_spec(set: &Value) -> Value {
     let mut spec = set["spec"].as_object().cloned().unwrap_or_default();
     spec.retain(|name, _| !MUTABLE_STATEFUL_SET_FIELDS.contains(&name.as_str()));
 
+    // Compare only these two fields of a template, and not its `apiVersion`, `kind` or `status`.
     if let Some(Value::Array(templates)) = spec.get_mut("volumeClaimTemplates") {
         for template in templates.iter_mut().filter_map(Value::as_object_mut) {
             template.retain(|name, _| matches!(name.as_str(), "metadata" | "spec"));
@@ -135,10 +138,10 @@ fn immutable_stateful_set_spec(set: &Value) -> Value {
 
 fn check_pod(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     let new_tolerations = toleration_keys(after);
-    if is_equivalent(&immutable_pod_spec(before), &immutable_pod_spec(after))
-        && toleration_keys(before).iter().all(|old| new_tolerations.contains(old))
-        && active_deadline(after) <= active_deadline(before)
-    {
+    let keeps_tolerations = toleration_keys(before).iter().all(|old| new_tolerations.contains(old));
+    let extends_deadline = active_deadline(after) > active_deadline(before);
+    let keeps_other_fields = is_equivalent(&immutable_pod_spec(before), &immutable_pod_spec(after));
+    if keeps_other_fields && keeps_tolerations && !extends_deadline {
         return Ok(());
     }
 
@@ -174,6 +177,7 @@ fn toleration_keys(pod: &Value) -> Vec<Value> {
         .collect()
 }
 
+/// Returns the pod's `activeDeadlineSeconds`. A pod without one has the latest possible deadline.
 fn active_deadline(pod: &Value) -> i64 {
     number(pod, "/spec/activeDeadlineSeconds").unwrap_or(i64::MAX)
 }
@@ -182,15 +186,20 @@ fn check_claim(before: &Value, after: &Value, store: &ClusterStore) -> Result<()
     let old_size = requested_size(before);
     let new_size = requested_size(after);
 
-    let old_spec = immutable_claim_spec(before, before);
-    let new_spec = immutable_claim_spec(after, before);
-    let is_resized_unbound = old_size != new_size && text(before, "/status/phase") != "Bound";
-    if !is_equivalent(&old_spec, &new_spec) || is_resized_unbound {
+    // The stored claim decides which fields may change, so both specs lose the same fields.
+    let stored = before;
+    let old_spec = immutable_claim_spec(before, stored);
+    let new_spec = immutable_claim_spec(after, stored);
+    let is_bound = text(before, "/status/phase") == "Bound";
+    let resizes_unbound_claim = old_size != new_size && !is_bound;
+    if !is_equivalent(&old_spec, &new_spec) || resizes_unbound_claim {
         let message = "spec is immutable after creation except resources.requests and \
                        volumeAttributesClassName for bound claims";
         return Err(invalid(after, "/spec", format!("Forbidden: {message}")));
     }
 
+    // A request may shrink only while it stays above the volume's size. For example, a volume of
+    // 1Gi whose expansion to 10Gi has not happened may ask for 5Gi instead.
     let capacity = Quantity::of(&before["status"]["capacity"]["storage"]).unwrap_or_default();
     if new_size < old_size && new_size <= capacity {
         let message = "Forbidden: field can not be less than status.capacity";
@@ -218,7 +227,8 @@ fn immutable_claim_spec(claim: &Value, stored: &Value) -> Value {
     spec["resources"] = Value::Null;
     spec["volumeAttributesClassName"] = Value::Null;
 
-    // These may be set once: when the claim is bound, and when it gets the default class.
+    // These may change only while they are unset. `volumeName` is set when the claim is bound, and
+    // `storageClassName` when it gets the default class.
     for field in ["volumeName", "storageClassName"] {
         if !has(stored, &format!("/spec/{field}")) {
             spec[field] = Value::Null;
@@ -260,8 +270,11 @@ fn is_equivalent(left: &Value, right: &Value) -> bool {
     normalize(left, no_field, no_field) == normalize(right, no_field, no_field)
 }
 
-/// Returns the value with quantities in canonical form and without empty fields. `name` is the
-/// field that holds the value, and `parent` is the field above it.
+/// Returns the value with quantities in canonical form and without empty fields.
+///
+/// `name` is the field that holds the value, and `parent` is the field above it. For the value of
+/// `limits.memory`, they are `memory` and `limits`. Each is `""` if there is no such field, as
+/// `name` is for the item of a list.
 fn normalize(value: &Value, name: &str, parent: &str) -> Value {
     let is_quantity = matches!(parent, "requests" | "limits") || name == "sizeLimit";
     let normalized = match value {

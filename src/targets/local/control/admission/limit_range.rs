@@ -15,9 +15,11 @@ use std::collections::BTreeMap;
 /// Quantities by resource name.
 type Amounts = BTreeMap<String, Quantity>;
 
-/// Each pair is a field of a container's `resources`, and a pointer to the map in a LimitRange
-/// that supplies its defaults. The API server completes a LimitRange in this order. The first
-/// value wins.
+/// Where a container's missing limits and requests come from. Each pair is a field of the
+/// container's `resources`, and a pointer to a map in the LimitRange.
+///
+/// The first source that has a value wins, as in the API server. For example, a container without a
+/// memory limit gets that of `default`, or else that of `max`.
 const DEFAULT_SOURCES: [(&str, &str); 6] = [
     ("limits", "/default"),
     ("limits", "/max"),
@@ -53,6 +55,7 @@ pub(in super::super) fn fill_defaults(store: &ClusterStore, pod: &mut Value) {
 fn fill_container(container: &mut Value, item: &Value) {
     for (field, source) in DEFAULT_SOURCES {
         for (name, value) in map(item, source) {
+            // A JSON pointer writes the slash in a name such as `nvidia.com/gpu` as `~1`.
             let pointer = format!("/resources/{field}/{}", name.replace('/', "~1"));
             let quantity = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             json::set_default(container, &pointer, quantity.into());
@@ -126,8 +129,12 @@ fn amounts(owner: &Value, field: &str) -> Amounts {
 
 /// Returns the most that a pod needs at any time; `field` is `requests` or `limits`.
 ///
-/// Init containers run one by one, beside the sidecars that started before them.
+/// Init containers run one by one, so each counts only until the next starts. Sidecars (init
+/// containers that keep running) and main containers add up. For example, a pod with an init
+/// container of 3Gi and two main containers of 1Gi each needs 3Gi.
 pub(super) fn pod_total(pod: &Value, field: &str) -> Amounts {
+    // The sum for the containers that have started and keep running. Extending a map replaces its
+    // amounts, which is right here because each `total` includes the old sum.
     let mut running = Amounts::new();
     let mut peak = Amounts::new();
     for container in list(pod, "/spec/initContainers") {
@@ -171,8 +178,8 @@ fn raise_peak(peak: &mut Amounts, current: &Amounts) {
 /// Returns a message for each bound of the LimitRange item that the resources violate.
 fn violations(item: &Value, resources: &ResourceAmounts) -> Vec<String> {
     let ResourceAmounts { requests, limits } = resources;
-    let kind = text(item, "/type");
-    let is_claim = kind == "PersistentVolumeClaim";
+    let item_type = text(item, "/type");
+    let is_claim = item_type == "PersistentVolumeClaim";
     let mut errors = Vec::new();
 
     for (name, min) in amounts_at(item, "/min") {
@@ -182,17 +189,18 @@ fn violations(item: &Value, resources: &ResourceAmounts) -> Vec<String> {
             (_, Some(limit)) if *limit < min => format!(", but limit is {limit}"),
             _ => continue,
         };
-        errors.push(format!("minimum {name} usage per {kind} is {min}{problem}"));
+        errors.push(format!("minimum {name} usage per {item_type} is {min}{problem}"));
     }
 
     for (name, max) in amounts_at(item, "/max") {
         let problem = match (requests.get(&name), limits.get(&name)) {
+            // A claim has only requests, so it need not specify a limit.
             (_, None) if !is_claim => ".  No limit is specified".to_owned(),
             (_, Some(limit)) if *limit > max => format!(", but limit is {limit}"),
             (Some(request), _) if *request > max => format!(", but request is {request}"),
             _ => continue,
         };
-        errors.push(format!("maximum {name} usage per {kind} is {max}{problem}"));
+        errors.push(format!("maximum {name} usage per {item_type} is {max}{problem}"));
     }
 
     if is_claim {
@@ -201,7 +209,7 @@ fn violations(item: &Value, resources: &ResourceAmounts) -> Vec<String> {
     for (name, ratio) in amounts_at(item, "/maxLimitRequestRatio") {
         if let Some(problem) = ratio_problem(resources, &name, ratio) {
             errors.push(format!(
-                "{name} max limit to request ratio per {kind} is {ratio}, but {problem}"
+                "{name} max limit to request ratio per {item_type} is {ratio}, but {problem}"
             ));
         }
     }

@@ -12,6 +12,7 @@ use super::{
 };
 use serde_json::Value;
 
+/// A JSON pointer to the label of a namespace that names the level to enforce.
 const ENFORCE_LABEL: &str = "/metadata/labels/pod-security.kubernetes.io~1enforce";
 
 const BOTH_LEVELS: &[&str] = &["baseline", "restricted"];
@@ -37,7 +38,8 @@ pub(in super::super) struct PodSecurityControl {
     levels: &'static [&'static str],
     /// The minor version of Kubernetes that introduced the control.
     since_minor_version: u32,
-    /// The requirement, worded to follow "the pod must" in the refusal.
+    /// The requirement, worded to follow the name and "the pod must" in the refusal, as in
+    /// `hostPath volumes (the pod must not have one)`.
     requirement: &'static str,
     /// Whether one part of a pod violates the control. A part is the spec itself or a container.
     is_violated: fn(pod_spec: &Value, part: &Value) -> bool,
@@ -81,6 +83,7 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
         since_minor_version: 0,
         requirement: "not open a port of the node",
         is_violated: |pod_spec, part| {
+            // With `hostNetwork`, every port of a container is a port of the node.
             list(part, "/ports").iter().any(|port| {
                 pod_spec["hostNetwork"] == true || json::number(port, "/hostPort").unwrap_or(0) != 0
             })
@@ -136,11 +139,7 @@ pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
         levels: RESTRICTED_ONLY,
         since_minor_version: 0,
         requirement: "use a claim for such storage",
-        is_violated: |_, part| {
-            list(part, "/volumes").iter().any(|volume| {
-                RESTRICTED_VOLUME_TYPES.split(' ').all(|source| volume[source].is_null())
-            })
-        },
+        is_violated: |_, part| !list(part, "/volumes").iter().all(has_allowed_volume_type),
     },
     PodSecurityControl {
         name: "runAsNonRoot != true",
@@ -178,8 +177,10 @@ pub(in super::super) fn check(store: &ClusterStore, pod: &Value) -> Result<(), A
         return Ok(());
     };
 
-    // The label `enforce-version` pins the controls to those of one version of Kubernetes.
     let level = text(&namespace, ENFORCE_LABEL);
+
+    // The label `enforce-version` pins the controls to those of one version of Kubernetes, such as
+    // `v1.25`. `latest` counts as higher than any version, so all controls apply.
     let version = match text(&namespace, &format!("{ENFORCE_LABEL}-version")) {
         "" => "latest",
         version => version,
@@ -233,6 +234,10 @@ fn is_container(part: &Value) -> bool {
 
 fn contains_word(words: &str, word: &str) -> bool {
     words.split(' ').any(|known| known == word)
+}
+
+fn has_allowed_volume_type(volume: &Value) -> bool {
+    RESTRICTED_VOLUME_TYPES.split(' ').any(|volume_type| !volume[volume_type].is_null())
 }
 
 fn adds_capability_beyond(container: &Value, allowed: &str) -> bool {

@@ -1,9 +1,10 @@
 //! Enforces the ResourceQuotas of a namespace.
 //!
-//! Only the objects that the run has applied are counted, so a real namespace is at least as full.
-//!
 //! The local target runs pods on this machine without a cluster, so it has its own API server,
 //! which makes these checks. Objects are JSON values in a [`ClusterStore`].
+//!
+//! Only the objects that the run has applied are counted. The same namespace on a real cluster may
+//! hold more, and so may refuse an object that is accepted here.
 
 use super::{
     super::{
@@ -18,7 +19,8 @@ use crate::manifest::{Quantity, selector};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Amounts in thousandths, keyed like a quota's `spec.hard`.
+/// Amounts in thousandths, under the keys that a quota's `spec.hard` uses, such as `limits.memory`
+/// or `count/pods`.
 type QuotaUsage = BTreeMap<String, u64>;
 
 /// A count of one, in thousandths.
@@ -53,6 +55,7 @@ fn check_resources_are_specified(quota: &Value, object: &Value) -> Result<(), Ap
 /// Names the containers that lack a required amount, as in `limits.memory for: exporter,redis`.
 /// Returns `None` if the amount is not required, or if all containers have it.
 fn describe_unspecified(pod: &Value, quota_key: &str) -> Option<String> {
+    // A key is `limits.memory`, for example, or plain `memory`, which means `requests.memory`.
     let (field, name) = quota_key.split_once('.').unwrap_or(("requests", quota_key));
     // Pod-level resources make those of the containers optional.
     let is_required = matches!(name, "cpu" | "memory") && !has(pod, "/spec/resources");
@@ -78,9 +81,11 @@ fn check_hard_limits(
     object: &Value,
 ) -> Result<(), ApiRefusal> {
     let key = json::key(object);
-    let before = store.get(&key).map(|live| usage(&live)).unwrap_or_default();
-    let after = usage(object);
-    let existing: Vec<QuotaUsage> = store
+    // An update requests only the difference. A new object has no usage before.
+    let usage_before = store.get(&key).map(|live| usage(&live)).unwrap_or_default();
+    let usage_after = usage(object);
+    // The test's own client pods do not count, because they are not part of the manifests.
+    let stored_usages: Vec<QuotaUsage> = store
         .list(&key.kind, Some(&key.namespace))
         .iter()
         .filter(|other| covers(quota, other) && !is_client_pod(other))
@@ -93,8 +98,8 @@ fn check_hard_limits(
     let mut limits = Vec::new();
     for (quota_key, limit) in amounts_at(quota, "/spec/hard") {
         let amount_in = |usage: &QuotaUsage| usage.get(&quota_key).copied().unwrap_or(0);
-        let requested = amount_in(&after).saturating_sub(amount_in(&before));
-        let used = existing.iter().map(amount_in).fold(0, u64::saturating_add);
+        let requested = amount_in(&usage_after).saturating_sub(amount_in(&usage_before));
+        let used = stored_usages.iter().map(amount_in).fold(0, u64::saturating_add);
 
         if requested > 0 && used.saturating_add(requested) > limit.millis() {
             let describe = |millis| format!("{quota_key}={}", Quantity::from_millis(millis));
@@ -117,7 +122,8 @@ fn check_hard_limits(
     Err(forbidden(object, message))
 }
 
-/// Whether the object is in all scopes of the quota. Only pods are in any scope.
+/// Whether the quota applies to the object. Scopes, such as `BestEffort`, limit a quota to the pods
+/// that are in all of them. Other objects are covered only by a quota without scopes.
 fn covers(quota: &Value, object: &Value) -> bool {
     let required_scopes = json::strings(quota, "/spec/scopes");
     let expressions = list(quota, "/spec/scopeSelector/matchExpressions");
@@ -130,7 +136,8 @@ fn covers(quota: &Value, object: &Value) -> bool {
         && expressions.iter().all(|expression| meets_scope_expression(expression, &scopes))
 }
 
-/// Returns the quota scopes that a pod is in, as labels. Only `PriorityClass` has a value.
+/// Returns the quota scopes that a pod is in. They have the form of labels, so that the code for
+/// label selectors can match them. Only `PriorityClass` has a value.
 fn pod_scopes(pod: &Value) -> Map<String, Value> {
     let has_deadline = has(pod, "/spec/activeDeadlineSeconds");
     let deadline_scope = if has_deadline { "Terminating" } else { "NotTerminating" };
@@ -158,10 +165,12 @@ fn meets_scope_expression(expression: &Value, scopes: &Map<String, Value>) -> bo
 /// Returns the amounts that the object counts towards a quota.
 fn usage(object: &Value) -> QuotaUsage {
     let mut usage = QuotaUsage::new();
+    // A quota can limit the number of objects under two keys, such as `count/pods` and `pods`.
     usage.insert(format!("count/{}", qualified_resource(object)), ONE_IN_MILLIS);
     usage.insert(qualified_resource(object), ONE_IN_MILLIS);
 
     match text(object, "/kind") {
+        // A pod that has ended still counts towards `count/pods`, but towards nothing else.
         "Pod" if matches!(text(object, "/status/phase"), "Succeeded" | "Failed") => {
             usage.remove("pods");
         }

@@ -26,14 +26,16 @@ const HASH_LABEL: &str = "pod-template-hash";
 const REVISION_ANNOTATION: &str = "/metadata/annotations/deployment.kubernetes.io~1revision";
 const DEFAULT_REVISION_HISTORY_LIMIT: i64 = 10;
 const DEFAULT_PROGRESS_DEADLINE_SECONDS: u64 = 600;
-/// How long a new pod must be ready before a rollout goes on, see [`kubelet_lag`]. A real kubelet
-/// takes about a second to report a new container. Timestamps have whole seconds, so this value
-/// gives a wait of one to two seconds.
+/// How long a new pod must be ready before a rollout goes on; see [`kubelet_lag`].
+///
+/// A real kubelet takes about a second to report a new container. The time at which a pod became
+/// ready is stored in whole seconds, so this value gives a wait of one to two seconds.
 const KUBELET_LAG_SECONDS: i64 = 2;
 
 /// A Deployment's desired size and its ReplicaSets, as they are at the start of a round.
 struct DeploymentRollout {
     replicas: i64,
+    /// The strategy's `maxSurge` and `maxUnavailable`, as numbers of pods.
     limits: RolloutLimits,
     /// The ReplicaSet with the current template, if it exists yet.
     new: Option<Arc<Value>>,
@@ -114,6 +116,7 @@ fn rolling_update(context: &ControllerContext<'_>, deployment: &Value, state: &D
         return;
     }
 
+    // Keep the old pods as long as a real cluster would, and come back after that time.
     if old_replicas > 0
         && let Some(lag) = kubelet_lag(context, new)
     {
@@ -128,10 +131,13 @@ fn rolling_update(context: &ControllerContext<'_>, deployment: &Value, state: &D
     }
 }
 
-/// Returns how much longer a real cluster would leave the old pods running. In that time a new
-/// Redis loads a volume to which the old one still writes.
+/// Returns how much longer a real cluster would leave the old pods running.
 ///
-/// Returns `None` if the pods have no such volume, or if no new pod became ready just now.
+/// A real kubelet is slower than ours to report that a new pod is ready. Meanwhile the new Redis
+/// loads a volume to which the old one still writes. Without this wait, a test could miss the
+/// writes that are lost in that overlap.
+///
+/// Returns `None` if the pods have no persistent volume, or if no new pod became ready just now.
 fn kubelet_lag(context: &ControllerContext<'_>, new_set: &Value) -> Option<Duration> {
     let volumes = new_set["spec"]["template"]["spec"]["volumes"].as_array()?;
     let has_persistent_volume = volumes.iter().any(|volume| {
@@ -294,13 +300,15 @@ fn update_status(context: &ControllerContext<'_>, deployment: &Value, state: &De
     let has_minimum_availability = counts.available >= replicas - state.limits.unavailable;
     let failure = all_sets.iter().find_map(|set| json::condition(set, "ReplicaFailure"));
     let new_name = new_set.map_or("", |set| text(set, "/metadata/name"));
+    // Revisions count from 1, so 0 means that there is none.
     let new_revision = new_set.map_or(0, revision);
 
     let is_complete =
         counts.updated == replicas && counts.total == replicas && counts.available == replicas;
     let has_changed = differs_from_status(deployment, &counts);
-    let is_past_deadline =
-        !is_complete && !has_changed && is_overdue_or_requeue(context, deployment);
+    // Only a stalled rollout can miss its deadline, and only that needs another round at that time.
+    let is_stalled = !is_complete && !has_changed;
+    let is_past_deadline = is_stalled && is_overdue_or_requeue(context, deployment);
 
     context.update(deployment, |deployment| {
         if new_revision > 0 {

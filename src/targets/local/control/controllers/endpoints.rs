@@ -45,9 +45,13 @@ pub(super) fn reconcile(context: &ControllerContext<'_>) {
     }
 }
 
+/// Writes the Service's EndpointSlices for the `selected` pods, and deletes those that are left
+/// over.
 fn sync_slices(context: &ControllerContext<'_>, service: &Value, selected: &[Arc<Value>]) {
     let namespace = text(service, "/metadata/namespace");
     let service_name = text(service, "/metadata/name");
+    // Start with all slices of the Service. The loop takes out those that are still needed, and the
+    // rest is deleted.
     let mut stale = context.store.list("EndpointSlice", Some(namespace));
     stale.retain(|slice| json::is_controlled_by(slice, service));
 
@@ -80,18 +84,21 @@ fn sync_slices(context: &ControllerContext<'_>, service: &Value, selected: &[Arc
     }
 }
 
-/// Groups the pods into slices. A Service without any endpoint gets one empty slice.
+/// Groups the pods into slices, one for each set of port numbers. A named `targetPort` can have
+/// another number in each pod. A Service without any endpoint gets one empty slice.
 fn group_by_ports(service: &Value, selected: &[Arc<Value>]) -> Vec<SliceContent> {
     let mut groups: BTreeMap<String, SliceContent> = BTreeMap::new();
     for pod in selected {
         let ports = resolve_ports(service, pod);
+        // The pod has none of the Service's ports, for example if `targetPort` is a misspelt name.
         if ports.is_empty() && !list(service, "/spec/ports").is_empty() {
             continue;
         }
 
-        let key = Value::from(ports.clone()).to_string();
-        let group =
-            groups.entry(key).or_insert_with(|| SliceContent { ports, endpoints: Vec::new() });
+        let ports_as_text = Value::from(ports.clone()).to_string();
+        let group = groups
+            .entry(ports_as_text)
+            .or_insert_with(|| SliceContent { ports, endpoints: Vec::new() });
         group.endpoints.push(slice_endpoint(service, pod));
     }
 
@@ -113,13 +120,15 @@ fn slice_endpoint(service: &Value, pod: &Value) -> Value {
     with_pod_reference(endpoint, service, pod)
 }
 
+/// Writes the Service's Endpoints object for the `selected` pods. Pods with the same ports share a
+/// subset.
 fn sync_endpoints(context: &ControllerContext<'_>, service: &Value, selected: &[Arc<Value>]) {
     let publish_all = publishes_not_ready(service);
     let mut subsets: BTreeMap<String, Value> = BTreeMap::new();
     for pod in selected.iter().filter(|pod| publish_all || !pods::is_terminating(pod)) {
         let ports = resolve_ports(service, pod);
-        let key = Value::from(ports.clone()).to_string();
-        let subset = subsets.entry(key).or_insert_with(|| json!({ "ports": ports }));
+        let ports_as_text = Value::from(ports.clone()).to_string();
+        let subset = subsets.entry(ports_as_text).or_insert_with(|| json!({ "ports": ports }));
 
         let field = if publish_all || is_serving(pod) { "addresses" } else { "notReadyAddresses" };
         let address = with_pod_reference(json!({ "ip": pod["status"]["podIP"] }), service, pod);
@@ -208,6 +217,7 @@ fn target_port(service_port: &Value, pod: &Value) -> Option<Value> {
             return Some(port["containerPort"].clone());
         }
     }
+    // The name may be a number in quotes, such as `"6379"`.
     name.parse::<u16>().ok().map(Value::from)
 }
 
@@ -228,7 +238,8 @@ fn is_serving(pod: &Value) -> bool {
         || (is_from_compose && json::has(pod, "/status/containerStatuses/0/state/running"))
 }
 
-/// Adds the pod and its node to an address, and the pod's hostname under a headless Service.
+/// Adds the pod and its node to an address. It also adds the pod's hostname if the pod names this
+/// Service as its `subdomain`, as the pods of a StatefulSet name their headless Service.
 fn with_pod_reference(mut address: Value, service: &Value, pod: &Value) -> Value {
     address["nodeName"] = pod["spec"]["nodeName"].clone();
     address["targetRef"] = json!({

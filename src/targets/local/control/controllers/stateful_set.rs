@@ -1,8 +1,8 @@
 //! The StatefulSet controller: runs one pod for each ordinal, with a stable name and its own
-//! claims.
+//! claims. The ordinal is the number in the pod's name, such as 2 in `redis-2`.
 //!
-//! Pods are created and deleted one at a time, unless `podManagementPolicy` is `Parallel`. Each
-//! version of the pod template is kept in a ControllerRevision.
+//! Pods are *ordered*, that is, created and deleted one at a time, unless `podManagementPolicy` is
+//! `Parallel`. Each version of the pod template is kept in a ControllerRevision.
 //!
 //! The local target runs pods on this machine without a cluster, so it has its own version of this
 //! controller. Objects are JSON values in a store, and a *round* is one pass of all controllers
@@ -38,6 +38,7 @@ struct RevisionNames<'a> {
 pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
     let update_revision = ensure_revision(context, set);
     let current = match text(set, "/status/currentRevision") {
+        // A new StatefulSet has no status yet.
         "" => update_revision.as_str(),
         current => current,
     };
@@ -55,7 +56,8 @@ fn sync_pods(context: &ControllerContext<'_>, set: &Value, revisions: RevisionNa
         .filter_map(|pod| Some((pod_ordinal(set, &pod)?, pod)))
         .collect();
 
-    if !create_missing_pods(context, set, &existing, revisions) {
+    let may_go_on = create_missing_pods(context, set, &existing, revisions);
+    if !may_go_on {
         return;
     }
 
@@ -80,6 +82,9 @@ fn sync_pods(context: &ControllerContext<'_>, set: &Value, revisions: RevisionNa
 
 /// Creates the pods that are missing or have ended, from the lowest ordinal up. Returns whether
 /// this round may go on to scale down and to update pods.
+///
+/// With ordered pods, it stops at the first pod that is new or has not settled. In any case it
+/// stops if a missing pod cannot be created.
 fn create_missing_pods(
     context: &ControllerContext<'_>,
     set: &Value,
@@ -93,7 +98,7 @@ fn create_missing_pods(
         let revision = if ordinal < partition { revisions.current } else { revisions.update };
         let may_go_on = match existing.get(&ordinal) {
             Some(pod) if pods::is_finished(pod) => {
-                // A pod that ended is replaced; that is not a rollout.
+                // Replace the pod. Unlike a deletion in a rollout, this one records no event.
                 pods::delete(context.store, pod, DEFAULT_GRACE_PERIOD);
                 create_pod(context, set, ordinal, revision);
                 !ordered
@@ -139,7 +144,8 @@ fn delete_next_outdated_pod(
     }
 }
 
-/// Whether the pod is running, has been ready for long enough, and is not being deleted.
+/// Whether the pod is running, has been ready for `minReadySeconds`, and is not being deleted. If
+/// it is ready but not yet for that long, this also asks for another round at that time.
 fn is_settled(context: &ControllerContext<'_>, set: &Value, pod: &Value) -> bool {
     is_available_or_requeue(context, pod, min_ready_seconds(set))
         && !pods::is_terminating(pod)
@@ -309,6 +315,7 @@ fn update_status(context: &ControllerContext<'_>, set: &Value, revisions: Revisi
     let total = live_pods.len();
     let ready = live_pods.iter().filter(|pod| pods::is_ready(pod)).count();
     let updated = count_at_revision(&live_pods, revisions.update);
+    // The error of `is_available` means that the pod has not been ready for long enough.
     let available = live_pods
         .iter()
         .filter(|pod| pods::is_available(pod, min_ready_seconds(set)).unwrap_or(false))
@@ -350,9 +357,11 @@ fn desired_ordinals(set: &Value) -> Range<i64> {
     start..start + desired_replicas(set)
 }
 
-/// Returns the lowest ordinal that gets the update revision.
+/// Returns the lowest ordinal that gets the update revision. For example, with `partition: 2`,
+/// `redis-0` and `redis-1` keep the old template.
 fn partition(set: &Value) -> i64 {
     if !is_rolling_update(set) {
+        // The strategy `OnDelete` has no partition, so every new pod gets the update revision.
         return i64::MIN;
     }
     let offset = number(set, "/spec/updateStrategy/rollingUpdate/partition").unwrap_or(0);

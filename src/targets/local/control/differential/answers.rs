@@ -5,7 +5,8 @@
 //! vary.
 //!
 //! The line of an accepted request is `ok`, followed by the defaults that the server filled in. Any
-//! other line is a refusal.
+//! other line is a refusal. Ours is the full message, and the real server's is shortened to
+//! `invalid FIELD…`, `forbidden MESSAGE` or `malformed`.
 
 use super::{
     super::json::{self, list, text},
@@ -15,7 +16,8 @@ use crate::manifest::{Quantity, pointer};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The answer if the server refuses a server-side apply but accepts `kubectl apply`.
+/// The real server's answer if it refuses a server-side apply, but accepts the same object from a
+/// client-side `kubectl apply`. Our server must accept such a request.
 pub(super) const ONLY_SERVER_SIDE: &str = "accepted from kubectl apply only";
 /// The answer to the rest of a case after [`ONLY_SERVER_SIDE`]. From then on the two servers hold
 /// different objects.
@@ -52,8 +54,8 @@ pub(super) fn prepare(server: &mut dyn ComparedServer, cases: &DifferentialCases
     }
 }
 
-/// Sets a quota's status as its controller does in an empty namespace. The API server counts on
-/// from there.
+/// Sets a quota's status to nothing used, as its controller does in an empty namespace. The test
+/// runs no controllers, and the API server only adds to the usage in an existing status.
 pub(super) fn initialize_quota_status(server: &mut dyn ComparedServer, quota: &Value) {
     let used: BTreeMap<&String, &str> =
         json::map(quota, "/spec/hard").keys().map(|name| (name, "0")).collect();
@@ -70,6 +72,7 @@ pub(super) fn collect_answers(
     let mut plain_defaults: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
 
     for case in &cases.all {
+        // This is set once the real server has refused an object that ours stores.
         let mut has_diverged = false;
         for request in &case.requests {
             let reply = if has_diverged { Err(NOT_SENT.to_owned()) } else { server.apply(request) };
@@ -77,6 +80,7 @@ pub(super) fn collect_answers(
                 Ok(stored) => stored,
                 Err(refusal) => {
                     has_diverged |= refusal == ONLY_SERVER_SIDE;
+                    // Hide the case's namespace, whose name changes whenever a case is added.
                     answers.push(refusal.replace(&case.namespace, "NS"));
                     continue;
                 }
@@ -100,8 +104,10 @@ pub(super) fn collect_answers(
     answers
 }
 
-/// Returns `ok`, followed by the defaults that differ from those of the kind's plain object. `!`
-/// marks one that is missing.
+/// Returns `ok`, followed by the defaults that differ from those of the kind's plain object.
+///
+/// `!` marks a default that only the plain object got. For example, a StatefulSet that sets its own
+/// `replicas` has the answer `ok !/spec/replicas=1`.
 fn accepted_answer(defaults: &BTreeSet<String>, plain_defaults: &BTreeSet<String>) -> String {
     let mut words = vec!["ok".to_owned()];
     words.extend(defaults.difference(plain_defaults).cloned());
@@ -143,6 +149,7 @@ fn applied_defaults(
         if sent.get(pointer) == Some(value) {
             continue;
         }
+        // `clusterIP: None` marks a headless Service, and is not an allocated address.
         let is_allocated = value != "None" && contains_any(pointer, &allocated);
         let value = if is_allocated { "*" } else { value.as_str() };
         changes.push(format!("{pointer}={value}"));
@@ -213,9 +220,11 @@ pub(super) fn normalize_field(path: &str) -> String {
 
 /// Returns the field on which our refusal and the real one agree, or `None` if they disagree.
 ///
-/// They agree if our field is one that the real server refuses, or is above or below it. If they
-/// agree on a refusal that names no field, the result is empty.
+/// They agree if our field is one that the real server refuses, or is above or below it. For
+/// example, our `… is invalid: spec.template.spec: …` agrees with `invalid spec.template`, and the
+/// result is `spec.template`. If they agree on a refusal that names no field, the result is empty.
 pub(super) fn shared_field<'r>(ours: &str, real: &'r str) -> Option<&'r str> {
+    // Compare messages without their remarks in parentheses, as the real one was recorded.
     let our_summary = strip_bracketed(ours, " (", ')');
     if real == MALFORMED || real.strip_prefix("forbidden ") == Some(our_summary.as_str()) {
         return Some("");
@@ -227,8 +236,10 @@ pub(super) fn shared_field<'r>(ours: &str, real: &'r str) -> Option<&'r str> {
 
     let real_fields = real.strip_prefix("invalid ")?.split(' ');
     real_fields
-        .filter(|other| other.starts_with(our_field.as_str()) || our_field.starts_with(*other))
-        .max_by_key(|other| other.len())
+        .filter(|real_field| {
+            real_field.starts_with(our_field.as_str()) || our_field.starts_with(*real_field)
+        })
+        .max_by_key(|real_field| real_field.len())
 }
 
 /// Describes each request to which the servers give different answers.

@@ -17,8 +17,8 @@ use std::{env, fs, path::PathBuf};
 
 /// One `apply` of an object.
 pub(super) struct ApplyRequest {
-    /// A name such as `resources StatefulSet c1 plain`: the topic, the kind, the case's choice or
-    /// mistake, and the step.
+    /// A name such as `resources StatefulSet c1 plain`. Its words are the topic, the kind, the
+    /// patch (`c1` for choice 1, `m1` for mistake 1) and the step within the case.
     pub(super) title: String,
     pub(super) object: Value,
     /// Whether the request belongs to a case from a topic's `mistakes`.
@@ -61,10 +61,13 @@ impl DifferentialCases {
         let file = manifest::embedded(&yaml).expect("the cases are YAML");
         let mut cases = Self { file: file.clone(), all: Vec::new(), seed };
 
+        // The first cases apply the plain object of each kind. They belong to no topic of the file,
+        // and have no patch.
         let plain_topic = json!({ "name": "plain" });
+        let no_patch_id = "-";
         for kind in map(&file, "/objects").keys() {
-            let step = CaseStep::new("plain", plain_object(&file, &Value::Null, kind));
-            cases.add_case(&plain_topic, kind, "-", vec![step]);
+            let step = CaseStep::new("plain", plain_object(&file, &plain_topic, kind));
+            cases.add_case(&plain_topic, kind, no_patch_id, vec![step]);
         }
 
         for topic in list(&file, "/topics") {
@@ -93,9 +96,9 @@ impl DifferentialCases {
         random::hash(&all_objects)
     }
 
-    /// Adds the cases for one patch of a topic. `id` is `c0` for the first choice, `m0` for the
-    /// first mistake, and so on.
-    fn add_patch(&mut self, topic: &Value, id: &str, patch: &Value) {
+    /// Adds the cases for one patch of a topic. `patch_id` is `c0` for the first choice, `m0` for
+    /// the first mistake, and so on.
+    fn add_patch(&mut self, topic: &Value, patch_id: &str, patch: &Value) {
         let topic_kinds = json::strings(topic, "/kinds");
         let mut kinds = vec![&topic_kinds[0]];
         kinds.extend(self.pick(&topic_kinds[1..], &patch.to_string()));
@@ -110,10 +113,10 @@ impl DifferentialCases {
                 CaseStep::new("plain", plain),
                 CaseStep::new("again", patched),
             ];
-            if !is_mistake(id) {
+            if !is_mistake(patch_id) {
                 steps.push(self.mixed_step(topic, kind, &format!("{kind}{patch}")));
             }
-            self.add_case(topic, kind, id, steps);
+            self.add_case(topic, kind, patch_id, steps);
         }
     }
 
@@ -121,13 +124,14 @@ impl DifferentialCases {
     /// seed and the salt, so a new patch leaves most other cases as they are.
     fn pick<'i, T>(&self, items: &'i [T], salt: &str) -> Option<&'i T> {
         let hash = random::hash(&format!("{} {salt}", self.seed));
+        // The hash is a text. Fold it into a number, modulo a prime so that it cannot overflow.
         let number: usize =
             hash.bytes().fold(0, |sum, byte| (sum * 31 + usize::from(byte)) % 65_521);
         items.get(number.checked_rem(items.len())?)
     }
 
-    /// Returns the plain object with any choice of the topic, and with one of another topic if the
-    /// two can be combined.
+    /// Returns a step that applies two choices at once: one of this topic, and one of another topic
+    /// if there is any that can be combined with it. The seed picks them.
     fn mixed_step(&self, topic: &Value, kind: &str, salt: &str) -> CaseStep {
         let partners: Vec<&Value> = list(&self.file, "/topics")
             .iter()
@@ -149,7 +153,7 @@ impl DifferentialCases {
         CaseStep { name: names.join("+"), object }
     }
 
-    fn add_case(&mut self, topic: &Value, kind: &str, id: &str, steps: Vec<CaseStep>) {
+    fn add_case(&mut self, topic: &Value, kind: &str, patch_id: &str, steps: Vec<CaseStep>) {
         let namespace = format!("case-{:04}", self.all.len());
 
         let mut requests = Vec::new();
@@ -159,15 +163,15 @@ impl DifferentialCases {
             } else {
                 json::set_default(&mut object, "/metadata/namespace", namespace.as_str().into());
             }
-            // In such a topic each request creates its own object, instead of updating the last
-            // one.
+            // In a topic with `apart: true`, each request creates its own object, instead of
+            // updating the previous one.
             if topic["apart"] == true {
                 object["metadata"]["name"] = format!("redis-{number}").into();
             }
             requests.push(ApplyRequest {
-                title: format!("{} {kind} {id} {name}", text(topic, "/name")),
+                title: format!("{} {kind} {patch_id} {name}", text(topic, "/name")),
                 object: with_explicit_nulls(&object),
-                is_mistake: is_mistake(id),
+                is_mistake: is_mistake(patch_id),
             });
         }
 
@@ -184,8 +188,8 @@ pub(super) fn fixture(name: &str) -> PathBuf {
         .join(name)
 }
 
-fn is_mistake(id: &str) -> bool {
-    id.starts_with('m')
+fn is_mistake(patch_id: &str) -> bool {
+    patch_id.starts_with('m')
 }
 
 /// Whether a choice of the `other` topic can be added to an object of this topic and kind. Neither
@@ -201,6 +205,8 @@ fn can_combine(topic: &Value, other: &Value, kind: &str) -> bool {
 /// Returns a case's Namespace, followed by the objects that exist in it beforehand.
 fn setup_objects(topic: &Value, kind: &str, namespace: &str) -> Vec<Value> {
     let mut content = list(topic, "/namespace/objects").to_vec();
+    // A pod is refused without its ServiceAccount, and the real server runs without the controller
+    // that would create it.
     if kind == "Pod" {
         content.push(json!({
             "apiVersion": "v1",
@@ -243,7 +249,8 @@ fn patched_object(object: &Value, topic: &Value, patch: &Value) -> Value {
     object.json
 }
 
-/// Replaces each `"(null)"` with null. A merge patch cannot set null, because that removes a field.
+/// Replaces each `"(null)"` with null. `cases.yaml` uses that text to send a null, because a real
+/// null in a merge patch would remove the field.
 fn with_explicit_nulls(object: &Value) -> Value {
     serde_json::from_str(&object.to_string().replace("\"(null)\"", "null")).expect("JSON")
 }

@@ -86,8 +86,9 @@ fn our_answers_are_the_recorded_ones() {
     assert_agreement(&cases, &real_answers);
 }
 
-/// A refusal blocks a change. So each line of the source that refuses must have met a request that
-/// the real server refuses for the same field.
+/// A wrong refusal would block valid manifests. So for each line of our source that refuses an
+/// object, some case must reach that line, and the real server must refuse that request for the
+/// same field.
 #[test]
 fn the_real_server_confirms_every_refusal() {
     let cases = DifferentialCases::new(SEED);
@@ -95,6 +96,7 @@ fn the_real_server_confirms_every_refusal() {
     let real_answers = recorded_answers(&cases);
     let confirmed = confirmed_lines(&cases, &our_server, &real_answers);
 
+    // Find the lines that refuse by searching the text of the source files.
     let mut refusing = BTreeSet::new();
     for folder in ["src/manifest/object/refusal", "src/targets/local/control"] {
         collect_refusing_lines(Path::new(folder), &mut refusing);
@@ -105,9 +107,11 @@ fn the_real_server_confirms_every_refusal() {
         unconfirmed.is_empty(),
         "add a case to fixtures/apiserver/cases.yaml, or remove the rule: {unconfirmed:#?}"
     );
+    // A line that refused in the run but was not found shows that the search is incomplete.
     let unseen: Vec<_> = confirmed.difference(&refusing).collect();
     assert!(unseen.is_empty(), "REFUSING lacks the call at {unseen:#?}");
 
+    // The real server must also have named each control of the Pod Security Standards.
     for control in CONTROLS {
         let is_confirmed = real_answers
             .iter()
@@ -123,6 +127,7 @@ fn confirmed_lines(
     real_answers: &[String],
 ) -> BTreeSet<String> {
     let mut confirmed = BTreeSet::new();
+    // There is one result for each request. Take them case by case, to know their namespace.
     let mut results = our_server.refusal_sites.iter().zip(real_answers);
     for case in &cases.all {
         for (refusals, real_answer) in results.by_ref().take(case.requests.len()) {
@@ -139,7 +144,8 @@ fn confirmed_lines(
 /// Whether the real server refuses the same request for the same field as our server.
 fn confirms(real_answer: &str, our_refusal: &str) -> bool {
     match answers::shared_field(our_refusal, real_answer) {
-        // That the whole `spec` is immutable says nothing about a field in it.
+        // The real server may refuse an update because the whole `spec` is immutable. That does not
+        // confirm our refusal of one field, such as `spec.replicas`, but only one of the whole.
         Some("spec") => our_refusal.contains(" is invalid: spec: "),
         Some(_) => true,
         None => false,
@@ -162,6 +168,7 @@ fn collect_refusing_lines(path: &Path, lines: &mut BTreeSet<String>) {
         return;
     }
 
+    // Besides the methods of `report`, our API server has two functions that refuse.
     let mut calls: Vec<String> =
         REFUSING.split(' ').map(|name| format!("report.{name}(")).collect();
     calls.extend([" invalid(", "(invalid(", "forbidden(", "::invalid("].map(str::to_owned));

@@ -64,6 +64,7 @@ pub(super) struct RealApiServer {
 impl RealApiServer {
     /// Starts a server, and creates the objects that the cases need beforehand.
     pub(super) async fn start(cases: &DifferentialCases) -> Self {
+        // The listener only finds a free port. It is closed at once, so that the server can use it.
         let port = TcpListener::bind("127.0.0.1:0")
             .and_then(|listener| listener.local_addr())
             .expect("a free port")
@@ -144,8 +145,8 @@ impl RealApiServer {
         output.unwrap_or_else(|error| panic!("{program}: {error}; run: ci/bootstrap --all"))
     }
 
-    /// Starts a server process. The process ends with the test's thread, even if the test is
-    /// killed.
+    /// Starts a server process. `setpriv --pdeathsig` ends it with the test's thread, even if the
+    /// test is killed.
     fn spawn(&mut self, program: &str, arguments: &str) {
         let file = Path::new(PROGRAM_FOLDER).join(program);
         assert!(file.exists(), "{} is missing; run: ci/bootstrap --api-server", file.display());
@@ -162,6 +163,8 @@ impl RealApiServer {
     }
 
     /// Sends a request. Returns the body of the response, or curl's error.
+    ///
+    /// If `body` is null, the request has no body and `content_type` is not used.
     fn send(&self, method: &str, path: &str, content_type: &str, body: &Value) -> String {
         let authorization = format!("Authorization: Bearer {}", self.bearer_token);
         let content_type = format!("Content-Type: {content_type}");
@@ -233,6 +236,7 @@ impl RealApiServer {
                     answers::strip_bracketed(text(status, "/message"), " (", ')')
                 )
             }
+            // The request was meant to be valid, and only a server-side apply refuses it.
             Some(UNPROCESSABLE) if !request.is_mistake && self.kubectl_applies(&request.object) => {
                 ONLY_SERVER_SIDE.to_owned()
             }
@@ -258,7 +262,8 @@ impl ComparedServer for RealApiServer {
     }
 
     fn apply(&mut self, request: &ApplyRequest) -> Result<Value, String> {
-        // kubectl reads from this annotation which fields an update removes.
+        // Record the manifest as `kubectl apply` would. If a later request is refused,
+        // `kubectl_applies` needs this annotation to tell which fields that update removes.
         let mut object = request.object.clone();
         json::set(&mut object, LAST_APPLIED_POINTER, request.object.to_string().into());
 

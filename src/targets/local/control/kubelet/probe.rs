@@ -166,7 +166,8 @@ async fn probe_exec(probe: &Value, process: &Running, time_limit: Duration) -> P
             command.join(" "),
             time_limit.as_secs()
         )),
-        // Kubernetes does not count a command that the container runtime could not start.
+        // A command that cannot be started, such as one that does not exist, counts as neither
+        // success nor failure in Kubernetes.
         Err(error) => ProbeOutcome::Unknown(format!(
             "failed to exec in container: failed to start exec: OCI runtime exec failed: exec \
              failed: {error}"

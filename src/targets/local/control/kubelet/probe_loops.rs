@@ -47,9 +47,10 @@ impl PodWorker {
     ) -> FailedProbe<'a> {
         if let Some(startup) = configured_probe(container, "startupProbe") {
             let probing = self.passes_startup_probe(container, startup, process, started_at);
-            // The result is `None` if the container became ready early.
-            let has_passed = ready_early.run_until_cancelled(probing).await;
-            if has_passed == Some(false) {
+            // The probing is abandoned, without a result, if the container becomes ready early.
+            if let Some(has_passed) = ready_early.run_until_cancelled(probing).await
+                && !has_passed
+            {
                 return FailedProbe { kind: "startup", spec: startup };
             }
         }
@@ -72,20 +73,22 @@ impl PodWorker {
 
             let result =
                 self.probe_and_record("Liveness", container, liveness, timing, process).await;
-            // `add` returns `Some(false)` once the failure threshold is reached.
-            if let Some(success) = result
-                && streak.add(success, timing) == Some(false)
+            // The streak gives a verdict only once the success or failure threshold is reached.
+            let verdict = result.and_then(|success| streak.add(success, timing));
+            if let Some(is_alive) = verdict
+                && !is_alive
             {
                 return FailedProbe { kind: "liveness", spec: liveness };
             }
         }
     }
 
-    /// Whether a probe without a delay succeeds in its first attempts. Their failures do not count.
+    /// Tries a probe without an initial delay several times in the container's first second.
+    /// Returns whether it succeeded. Failures in this time do not count towards the threshold.
     ///
-    /// A kubelet first runs the probe when it first reports the container as running, at some time
-    /// within a second of the start. Retrying at growing intervals within that second finds a
-    /// Redis that needs 15 ms, without waiting for a whole period.
+    /// A real kubelet first runs the probe at some time within that second. A single attempt at the
+    /// very start would miss a Redis that needs 15 ms, and the next would come a whole period
+    /// later.
     async fn succeeds_early(
         &self,
         container: &Value,
@@ -161,26 +164,27 @@ impl PodWorker {
             }
         }
 
-        // One early success is enough if the success threshold is 1.
+        // One early success makes the container ready if the success threshold is 1.
         let mut streak = ProbeStreak::default();
-        if self.succeeds_early(container, readiness, timing, process).await
-            && streak.add(true, timing) == Some(true)
-        {
-            self.update_status(name, |status| status.ready = true);
+        let has_succeeded = self.succeeds_early(container, readiness, timing, process).await;
+        if has_succeeded && let Some(is_ready) = streak.add(has_succeeded, timing) {
+            self.update_status(name, |status| status.ready = is_ready);
         }
 
         let first_wait =
             if timing.initial_delay.is_zero() { timing.period } else { timing.initial_delay };
         let mut next_run = started_at + first_wait;
-        let mut success_valid_until = started_at;
+        // Until this time the last success may replace a run. `None` if there is none to reuse.
+        let mut success_valid_until: Option<Instant> = None;
         loop {
             wait_for_next_run(next_run, timing, ready_early).await;
             let began = Instant::now();
             next_run = began + timing.period;
 
             // To save work, a recent success may replace this run, unless the process is frozen.
+            let has_recent_success = success_valid_until.is_some_and(|until| began < until);
             let may_reuse_success =
-                began < success_valid_until && self.cluster.waits_to_skip().repeated_probes;
+                has_recent_success && self.cluster.waits_to_skip().repeated_probes;
             if may_reuse_success && !process.frozen() {
                 continue;
             }
@@ -191,10 +195,13 @@ impl PodWorker {
             if let Some(is_ready) = verdict {
                 self.update_status(name, |status| status.ready = is_ready);
             }
-            success_valid_until = if verdict == Some(true) {
-                began + MAX_SUCCESS_REUSE.min(timing.period * timing.failure_threshold)
-            } else {
-                began
+            // A success is reused for no longer than the probe would need to reach its failure
+            // threshold.
+            success_valid_until = match verdict {
+                Some(true) => {
+                    Some(began + MAX_SUCCESS_REUSE.min(timing.period * timing.failure_threshold))
+                }
+                Some(false) | None => None,
             };
         }
     }
@@ -251,6 +258,8 @@ async fn wait_for_next_run(
     ready_early: &CancellationToken,
 ) {
     let remaining = || next_run.saturating_duration_since(Instant::now());
+    // Normally the first pause lasts until `next_run`, and the second takes no time. If
+    // `ready_early` cuts the first one short, the second waits for the rest, up to one period.
     ready_early.run_until_cancelled(pause(remaining())).await;
     pause(remaining().min(timing.period)).await;
 }
@@ -261,7 +270,8 @@ pub(super) fn configured_probe<'a>(container: &'a Value, field: &str) -> Option<
 }
 
 /// Returns the container's age at the first counted run of a probe. The kubelet probes at whole
-/// periods, and not before the initial delay.
+/// periods, and not before the initial delay. For example, a delay of 15 s with a period of 10 s
+/// gives 20 s.
 pub(super) fn age_at_first_run(timing: ProbeTiming) -> Duration {
     let period_seconds = timing.period.as_secs().max(1);
     let periods = timing.initial_delay.as_secs().div_ceil(period_seconds).max(1);

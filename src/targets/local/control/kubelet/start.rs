@@ -51,8 +51,8 @@ pub(super) fn specification(
     let command = command_line(container, image, &variables)?;
 
     let mut mounts = volumes::mounts(container, volumes, &|name| variables.get(name))?;
-    let (uid, gid, _) = user;
     // The bind mounts of a Compose service get writable copies of their files.
+    let (uid, gid, _) = user;
     volumes::bound::mount_copies(store, cluster_name, pod, container, (uid, gid), &mut mounts)
         .map_err(|error| format!("failed to copy a bound path: {error}"))?;
     volumes::nested::make_mount_points(pod, &mounts)
@@ -185,6 +185,7 @@ fn root_from_image(container: &Value, image: &Image, mounts: &[Mount]) -> Root {
         Some(unpacked) => unpacked.config().volumes.clone(),
         None => image.volumes_of_stand_in(&ImageRef::parse(text(container, "/image"))),
     };
+    // A `VOLUME` of the image is needed only where the pod mounts nothing of its own.
     image_volumes.retain(|path| !is_mount_target(mounts, path));
 
     Root {
@@ -216,12 +217,15 @@ fn add_kubelet_files(root: &mut Root, store: &ClusterStore, pod: &Value) {
 
 /// Fits the image's directories to the working directory, this machine's users and the mounts.
 fn adjust_directories(root: &mut Root, image: &Image, working_directory: &Path, mounts: &[Mount]) {
-    // Container runtimes create a working directory that is missing.
+    // Container runtimes create a working directory that is missing. A stand-in gets it here.
+    let is_stand_in = image.unpacked.is_none();
     let is_in_volume = mounts.iter().any(|mount| working_directory.starts_with(&mount.target));
-    if working_directory != Path::new("/") && !is_in_volume && image.unpacked.is_none() {
+    let exists_anyway = working_directory == Path::new("/") || is_in_volume;
+    if is_stand_in && !exists_anyway {
         root.directories.entry(working_directory.to_owned()).or_insert((0o755, ROOT_UID, ROOT_GID));
     }
 
+    // If this machine has only one user for containers, root must own every directory.
     if !super::can_switch_users() {
         for (_mode, uid, gid) in root.directories.values_mut() {
             *uid = ROOT_UID;
@@ -293,7 +297,8 @@ fn resolv_conf(pod: &Value) -> String {
     let mut options: Vec<String> = Vec::new();
     match text(pod, "/spec/dnsPolicy") {
         "None" => {}
-        // This policy uses the node's own resolver, and no node here has one.
+        // This policy uses the node's own resolver. No node here has one, so the pod gets an
+        // address at which no cluster DNS answers.
         "Default" => servers.push("127.0.0.1".to_owned()),
         _ => {
             let namespace = text(pod, "/metadata/namespace");
@@ -311,6 +316,7 @@ fn resolv_conf(pod: &Value) -> String {
     for option in list(config, "/options") {
         let name = text(option, "/name");
         let value = text(option, "/value");
+        // An option replaces an earlier one of the same name, as `ndots:2` does `ndots:5`.
         options.retain(|other| other.split(':').next() != Some(name));
         options.push(if value.is_empty() { name.to_owned() } else { format!("{name}:{value}") });
     }

@@ -54,6 +54,7 @@ pub(super) struct ReportedContainer {
     pub(super) last_termination: Option<ReportedTermination>,
     pub(super) restarts: u32,
     pub(super) ready: bool,
+    /// Whether the container runs and has passed its startup probe, if it has one.
     pub(super) started: bool,
     /// The `containerID`. It is empty before the first start.
     pub(super) id: String,
@@ -299,11 +300,13 @@ impl PodStatusReport {
         if counts.running > 0 {
             return "Running";
         }
+        // No main container is counted at all if each is left out, and only a sidecar runs.
         if counts.stopped == 0 {
             return "Pending";
         }
 
-        // All main containers have stopped, but the pod is not finished until its sidecars are.
+        // All main containers have stopped. With `Always` they will be restarted. Also, a pod is
+        // not finished until its sidecars are.
         if restart_policy == "Always" || self.has_running_sidecar(init_specs) {
             "Running"
         } else if counts.stopped == counts.succeeded {
@@ -311,6 +314,7 @@ impl PodStatusReport {
         } else if restart_policy == "Never" {
             "Failed"
         } else {
+            // `OnFailure` will restart the containers that have failed.
             "Running"
         }
     }

@@ -23,7 +23,8 @@ pub(super) use classes::waits_for_consumer;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The claim's annotation that names the node of its first consumer.
+/// The JSON pointer to the annotation of a claim that names the node of its first consumer: the
+/// first pod that uses it.
 pub(super) const SELECTED_NODE: &str = "/metadata/annotations/volume.kubernetes.io~1selected-node";
 
 const EVENT_SOURCE: &str = "persistentvolume-controller";
@@ -38,6 +39,7 @@ pub(in super::super) fn admit(
     admission::check_new(&claim)?;
     admission::limit_range::check(store, &claim)?;
 
+    // A claim that was built from a template without labels has `labels: null`.
     if claim["metadata"]["labels"].is_null()
         && let Some(metadata) = claim["metadata"].as_object_mut()
     {
@@ -56,6 +58,7 @@ pub(in super::super) fn admit(
 pub(super) fn reconcile(context: &ControllerContext<'_>) {
     for claim in context.store.list("PersistentVolumeClaim", None) {
         if json::has(&claim, "/metadata/deletionTimestamp") {
+            // A deleted claim stays until no pod uses it.
             if !is_in_use(context, &claim) {
                 context.store.remove(&json::key(&claim));
             }
@@ -87,7 +90,8 @@ fn uses_claim(pod: &Value, claim_name: &str) -> bool {
 
 /// Binds the claim to an existing or a new volume, or records an event that says why it must wait.
 fn sync_unbound_claim(context: &ControllerContext<'_>, claim: &Value) {
-    // A claim that was created before there was a default class gets it later.
+    // A claim that was created before there was a default class gets that class now. It is bound
+    // the next time that this controller runs.
     if !json::has(claim, "/spec/storageClassName")
         && let Some(class) = classes::default_class(context.store)
     {
@@ -97,6 +101,8 @@ fn sync_unbound_claim(context: &ControllerContext<'_>, claim: &Value) {
         return;
     }
 
+    // The scheduler selects a node when it places the first pod that uses the claim. Until then
+    // the name is empty.
     let selected_node = text(claim, SELECTED_NODE);
     if waits_for_consumer(context, claim) && selected_node.is_empty() {
         let message = "waiting for first consumer to be created before binding";
@@ -139,7 +145,11 @@ fn find_volume(
         .filter(|volume| is_free_for(volume, claim) && matches_spec(volume, claim))
         .filter(|volume| capacity(volume) >= requested)
         .filter(|volume| node.is_none_or(|node| volume_allows_node(volume, node)))
-        .min_by_key(|volume| (volume["spec"]["claimRef"].is_null(), capacity(volume)))
+        .min_by_key(|volume| {
+            // `false` sorts first, so a volume that is reserved for this claim wins.
+            let is_unreserved = volume["spec"]["claimRef"].is_null();
+            (is_unreserved, capacity(volume))
+        })
 }
 
 /// Whether the volume is neither released nor reserved for another claim.
@@ -152,6 +162,8 @@ fn is_free_for(volume: &Value, claim: &Value) -> bool {
         return true;
     }
 
+    // A volume can be reserved by name alone. A `uid` ties it to one claim, and not to a later
+    // claim of the same name.
     let metadata = &claim["metadata"];
     let has_same_name =
         reference["name"] == metadata["name"] && reference["namespace"] == metadata["namespace"];
@@ -251,6 +263,7 @@ fn sync_volume(context: &ControllerContext<'_>, volume: &Value) {
     }
 
     let reference = &volume["spec"]["claimRef"];
+    // Binding adds the claim's `uid`. A `claimRef` without one only reserves the volume.
     if reference.is_null() || reference["uid"].is_null() {
         set_phase(context, volume, "Available");
         return;
@@ -259,7 +272,9 @@ fn sync_volume(context: &ControllerContext<'_>, volume: &Value) {
     let claim_key =
         key_of("PersistentVolumeClaim", text(reference, "/namespace"), text(reference, "/name"));
     let claim = context.store.get(&claim_key);
-    if claim.is_some_and(|claim| claim["metadata"]["uid"] == reference["uid"]) {
+    let claim_still_exists =
+        claim.is_some_and(|claim| claim["metadata"]["uid"] == reference["uid"]);
+    if claim_still_exists {
         return;
     }
 

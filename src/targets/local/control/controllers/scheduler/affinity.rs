@@ -1,7 +1,8 @@
 //! Filters and scores nodes by pod affinity, pod anti-affinity and topology spread constraints.
 //!
-//! Each of these rules has a `topologyKey`, which names a node label. The nodes that have the same
-//! value for that label form a domain, such as a zone.
+//! A *term* is one such rule in a pod's spec, and that pod is the term's *owner*. A term selects
+//! other pods by their labels, and has a `topologyKey`, which names a node label. The nodes that
+//! have the same value for that label form a *domain*, such as a zone.
 //!
 //! The local target runs pods on this machine without a cluster, so it has its own scheduler, which
 //! uses these functions.
@@ -41,8 +42,8 @@ impl SchedulerView<'_> {
         label(self.node_of(pod)?, topology_key)
     }
 
-    /// Counts the pods in the node's domain that a term of the pod `owner` selects. Returns `None`
-    /// if the node lacks the term's topology label.
+    /// Counts the pods that the term selects and that run in the same domain as `node`. Returns
+    /// `None` if the node lacks the term's topology label.
     fn count_in_domain(&self, owner: &Value, term: &Value, node: &Value) -> Option<usize> {
         let key = text(term, "/topologyKey");
         let domain = label(node, key)?;
@@ -117,6 +118,7 @@ fn repels(existing: &Value, pod: &Value, node: &Value, cluster: &SchedulerView<'
     })
 }
 
+/// Whether the node's domain has a pod that this affinity term of `pod` asks to be near.
 fn meets_affinity_term(
     pod: &Value,
     term: &Value,
@@ -130,7 +132,8 @@ fn meets_affinity_term(
         return true;
     }
 
-    // The first pod of a group with affinity to itself may go anywhere.
+    // Pods with the label `app: redis` may ask to be near pods with that same label. The first of
+    // them has no such pod to be near, so it may go anywhere. Otherwise none could ever start.
     let has_match_anywhere = cluster
         .pods
         .iter()
@@ -167,11 +170,13 @@ fn spread_violation(
         }
     }
 
+    // The skew is how many more pods this domain would have than the emptiest one.
     let selects_itself = selector::matches(&constraint["labelSelector"], labels(pod));
-    let count_here = pods_by_domain.get(domain).copied().unwrap_or(0) + i64::from(selects_itself);
+    let count_with_new_pod =
+        pods_by_domain.get(domain).copied().unwrap_or(0) + i64::from(selects_itself);
     let min_count = pods_by_domain.values().copied().min().unwrap_or(0);
     let max_skew = number(constraint, "/maxSkew").unwrap_or(1);
-    if count_here - min_count > max_skew {
+    if count_with_new_pod - min_count > max_skew {
         return Some("node(s) didn't match pod topology spread constraints".into());
     }
     None

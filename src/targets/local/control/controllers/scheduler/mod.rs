@@ -33,7 +33,7 @@ pub(super) fn reconcile(context: &ControllerContext<'_>) {
     });
 
     // Pods whose volumes were provisioned for a node come first, so that no other pod takes their
-    // place on that node.
+    // place on that node. Their sort key is `false`, which sorts before `true`.
     pending.sort_by_cached_key(|pod| storage::node_reservation(context, pod).is_none());
     for pod in pending {
         let nodes = context.store.list("Node", None);
@@ -49,10 +49,10 @@ pub(super) fn reconcile(context: &ControllerContext<'_>) {
 
 /// Assigns the pod to the node, once all its claims are bound.
 fn assign(context: &ControllerContext<'_>, pod: &Value, node_name: &str) {
+    // Tell the unbound claims which node was chosen, so that their volumes are provisioned there.
     let claims_are_bound = storage::reserve(context, pod, node_name);
     if !claims_are_bound {
-        // The pod's volumes are being provisioned. That changes objects, which starts another
-        // round.
+        // Provisioning changes objects, which starts another round. The pod is assigned then.
         return;
     }
 
@@ -129,11 +129,14 @@ fn choose_node(
 /// bottom.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct NodeRank {
+    /// How well the node meets the pod's preferences.
     score: i64,
-    /// The number of pods on the node that have the same controller as the new pod.
+    /// The number of pods on the node that have the same controller as the new pod. Fewer are
+    /// better.
     siblings: Reverse<usize>,
-    /// The number of all pods on the node.
+    /// The number of all pods on the node. Fewer are better.
     pods: Reverse<usize>,
+    /// Among equal nodes, the first in the alphabet wins.
     name: Reverse<String>,
 }
 
@@ -171,6 +174,9 @@ fn describe_rejections(rejections: &BTreeMap<String, usize>, total: usize) -> St
 
 /// If the pod's volumes are still being provisioned for a node, returns the pod as if it were
 /// already on that node.
+///
+/// Otherwise two pods with anti-affinity could both get their volumes on the same node, and the
+/// second could then never be scheduled.
 fn with_assumed_node(context: &ControllerContext<'_>, pod: Arc<Value>) -> Arc<Value> {
     match storage::node_reservation(context, &pod) {
         Some(reservation) if !reservation.claims_are_bound => {

@@ -57,6 +57,8 @@ fn usable_claim(
         return Err(reason.into());
     }
 
+    // A claim of a class with `WaitForFirstConsumer` is bound once its pod has a node. Any other
+    // claim must be bound before that.
     if !is_bound(&claim) && !claims::waits_for_consumer(context, &claim) {
         return Err("pod has unbound immediate PersistentVolumeClaims.".into());
     }
@@ -87,6 +89,7 @@ fn node_conflict(
         };
     }
 
+    // An unbound claim may already have a node, on which its volume is being provisioned.
     let selected_node = text(claim, SELECTED_NODE);
     if !selected_node.is_empty() && selected_node != text(node, "/metadata/name") {
         return Some(VOLUME_AFFINITY_CONFLICT);
@@ -161,7 +164,7 @@ fn create_ephemeral_claim(
         },
         "spec": template["spec"]
     });
-    // The claim already exists on every call but the first.
+    // Ignore the error: the claim already exists on every call but the first.
     drop(claims::admit(context.store, claim));
 }
 

@@ -35,11 +35,11 @@ const DEPENDENCY_TIMEOUT: Duration = Duration::from_secs(20);
 const REMOVAL_TIMEOUT: Duration = Duration::from_mins(10);
 
 impl PodWorker {
-    /// Whether the container stays stopped after this exit.
+    /// Whether this run leaves the container stopped after this exit.
     ///
-    /// Unlike in Docker, a container that fails is restarted under any restart policy. Otherwise a
-    /// test could not distinguish a crash loop from a race at startup, nor read the data
-    /// afterwards.
+    /// It follows Docker only after a successful exit. A container that fails is restarted under
+    /// any restart policy. Otherwise a test could not distinguish a crash loop from a race at
+    /// startup, nor read the data afterwards.
     pub(super) fn policy_leaves_stopped(&self, exit_code: i32) -> bool {
         exit_code == 0 && self.docker_leaves_stopped(exit_code)
     }
@@ -114,15 +114,13 @@ impl PodWorker {
                 .is_ok_and(|address| self.cluster.network.has_service_name(address));
         }
 
+        // A container gets its id at its first start.
         let has_run = !status.id.is_empty();
-        let needs_image = true;
-        let restart_limit = 0;
-        has_run
-            || ContainerStatus::all(pod)
-                .any(|status| status.obstacle(needs_image, restart_limit).is_some())
+        has_run || cannot_start(pod)
     }
 
-    /// Lets a container keep its files across restarts, except for those on a tmpfs.
+    /// Changes `spec` so that the container keeps its files across restarts, except for those on a
+    /// tmpfs. `restarts` is the number of restarts so far.
     pub(super) fn keep_files(&self, spec: &mut ContainerSpec, restarts: u32) -> io::Result<()> {
         let Some(lifecycle) = &self.compose_lifecycle else { return Ok(()) };
         spec.root.kept = Some(storage::directory(&self.container_files_directory(), 0o755)?);
@@ -134,12 +132,13 @@ impl PodWorker {
             spec.mounts.retain(|mount| mount.target != mount_path);
             spec.mounts.push(Mount { source, target: mount_path.to_owned(), read_only: false });
         }
+        // Mount a folder before any folder inside it, which it would otherwise hide.
         spec.mounts.sort_by_key(|mount| mount.target.components().count());
 
         // Docker creates the missing host folder of a bind mount with root as its owner.
         for mount in &spec.mounts {
-            if lifecycle.root_folders.iter().any(|mount_path| mount.target == Path::new(mount_path))
-            {
+            let mut mounts_of_missing_folders = lifecycle.root_folders.iter().map(Path::new);
+            if mounts_of_missing_folders.any(|mount_path| mount.target == mount_path) {
                 restrict_if_new(&mount.source)?;
             }
         }
@@ -149,9 +148,10 @@ impl PodWorker {
     /// Removes the files that a recreated container would not have. Its volumes stay, including
     /// the anonymous ones.
     pub(super) async fn remove_container_files(&self) -> io::Result<()> {
+        // The container's own files are in two places: in a directory, and in a volume that stands
+        // for files that Docker would keep in the container itself.
         let own_files = self.container_files_directory();
-        // This volume holds files that Docker would keep in the container itself.
-        let layer = self
+        let own_volume = self
             .volumes
             .get()
             .and_then(|volumes| volumes.get(CONTAINER_LAYER))
@@ -159,7 +159,7 @@ impl PodWorker {
 
         let removal = tokio::task::spawn_blocking(move || {
             storage::remove(&own_files)?;
-            layer.map_or(Ok(()), |layer| remove_contents(&layer))
+            own_volume.map_or(Ok(()), |own_volume| remove_contents(&own_volume))
         });
         removal.await.map_err(io::Error::other)?
     }
@@ -171,12 +171,21 @@ impl PodWorker {
     }
 }
 
+/// Whether a container of the pod has an obstacle, such as a missing image or a crash loop.
+fn cannot_start(pod: &Value) -> bool {
+    let missing_image_counts = true;
+    // Any crash loop counts, however few restarts it has had.
+    let restart_limit = 0;
+    ContainerStatus::all(pod)
+        .any(|status| status.obstacle(missing_image_counts, restart_limit).is_some())
+}
+
 fn belongs_to_service(object: &Value, service: &str) -> bool {
     labels(object).get(SERVICE_LABEL).is_some_and(|name| name == service)
 }
 
-/// Makes a new, empty folder writable only by root, like a folder that Docker creates. The local
-/// target creates a new volume writable by all users.
+/// Makes a new, empty folder writable only by root, like a folder that Docker creates. Without
+/// this, all users could write to it, as to any new volume of the local target.
 fn restrict_if_new(folder: &Path) -> io::Result<()> {
     let metadata = fs::metadata(folder)?;
     let is_new = metadata.is_dir() && metadata.uid() == 0 && fs::read_dir(folder)?.next().is_none();

@@ -74,7 +74,8 @@ impl PodWorker {
             return;
         }
 
-        // A container that ran before its node lost power starts with one more restart.
+        // After a power loss, the status has the restart count and an exit from before. This start
+        // then counts as one more restart.
         let mut restarts = self.read_status(name, |status| status.restarts).unwrap_or(0);
         let ran_before_power_loss =
             self.read_status(name, |status| status.last_termination.is_some()).unwrap_or(false);
@@ -89,6 +90,8 @@ impl PodWorker {
         let mut last_exit_time = None;
         let mut is_left_stopped = false;
         while stop.borrow().is_none() {
+            // Every start but the first has to wait: for the back-off, or for an order such as
+            // `docker start` if the container's Compose restart policy leaves it stopped.
             if let Some(exited_at) = last_exit_time {
                 let may_restart = if is_left_stopped {
                     self.await_order_to_start(name, &mut stop).await
@@ -136,21 +139,28 @@ impl PodWorker {
     ) -> bool {
         let name = text(spec, "/name");
         let exit_code = termination.code;
+        // The restart policy of a Compose service applies only if neither an order nor the end of
+        // the pod has stopped the container.
         let exited_by_itself = self.order_for(name).is_none() && stop.borrow().is_none();
-        let policy_applies = role == RoleInPod::Main && exited_by_itself;
-        let is_left_stopped = policy_applies && self.policy_leaves_stopped(exit_code);
-        let was_killed = self.runtime.container(name).is_some_and(|instance| instance.was_killed);
+        let compose_policy_applies = role == RoleInPod::Main && exited_by_itself;
+        let is_left_stopped = compose_policy_applies && self.policy_leaves_stopped(exit_code);
+        let was_killed_by_fault =
+            self.runtime.container(name).is_some_and(|instance| instance.was_killed);
+        let has_ended_without_fault = compose_policy_applies && !was_killed_by_fault;
 
         if is_left_stopped {
             termination.message = LEFT_STOPPED.to_owned();
-        } else if policy_applies && !was_killed && self.docker_leaves_stopped(exit_code) {
-            // The container crashed and is restarted here, although Docker would leave it stopped.
+        } else if has_ended_without_fault && self.docker_leaves_stopped(exit_code) {
+            // For example, a service with `restart: "no"` exits with 1. Docker would leave it
+            // stopped. Here it is restarted, so that a test can tell a crash loop from a race at
+            // startup. The event records that difference.
             let message = format!("exited with code {exit_code}");
             self.record_container_event(spec, EventType::Normal, RETRIED_CRASH, &message);
         }
 
         self.update_status(name, |status| {
             status.state = ReportedState::Terminated(termination);
+            // Kubernetes reports an init container as ready once it has succeeded.
             status.ready = role == RoleInPod::Init && exit_code == 0;
             status.started = false;
         });
@@ -167,9 +177,9 @@ impl PodWorker {
         }
     }
 
-    /// Waits for the services that the container depends on. If the container was ordered to stop,
-    /// also waits for the order to start, because a stop outlasts a reboot. Returns `false` if the
-    /// pod is stopped meanwhile.
+    /// Waits for the Compose services that the container depends on. A container that was ordered
+    /// to stop before its node rebooted stays stopped, so it also waits for the order to start.
+    /// Returns `false` if the pod is stopped meanwhile.
     async fn await_first_start(&self, name: &str, stop: &mut StopReceiver) -> bool {
         tokio::select! {
             biased;
@@ -210,7 +220,8 @@ impl PodWorker {
     async fn await_order_to_start(&self, name: &str, stop: &mut StopReceiver) -> bool {
         let container = self.container_ref(name);
         let is_start = |order: &Order| *order != Order::Stop;
-        if !self.order_for(name).as_ref().is_some_and(is_start) {
+        let has_order_to_start = self.order_for(name).as_ref().is_some_and(is_start);
+        if !has_order_to_start {
             // `false` takes the pod off the network, and `true` puts it back.
             self.set_reachable(false).await;
             let mut orders = self.cluster.orders.subscribe();
@@ -224,6 +235,7 @@ impl PodWorker {
         let is_recreated = self.order_for(name) == Some(Order::Recreate);
         // The order is completed, so remove it.
         self.cluster.orders.send_if_modified(|orders| orders.remove(&container).is_some());
+        // An error is stored in `failed_order`, which tells the scenario that it proves nothing.
         if is_recreated && let Err(error) = self.remove_container_files().await {
             self.cluster
                 .failed_order
@@ -232,6 +244,8 @@ impl PodWorker {
         true
     }
 
+    /// Puts the pod on the network or takes it off. An error is stored in the cluster's
+    /// `failed_order`.
     async fn set_reachable(&self, is_reachable: bool) {
         let Some(sandbox) = self.sandbox.get() else { return };
         if let Err(error) = sandbox.set_reachable(is_reachable).await {
@@ -271,7 +285,7 @@ impl PodWorker {
 
         let wait = async {
             // A test may skip back-offs to save time. The first quarter of the wait is never
-            // skipped, because the container may be waiting for another pod.
+            // skipped, because the container may crash only until another pod is up.
             pause((restart_at - now) / 4).await;
             if !self.cluster.waits_to_skip().back_offs {
                 pause(restart_at.saturating_duration_since(Instant::now())).await;
@@ -375,6 +389,7 @@ impl PodWorker {
         ReportedTermination {
             code: START_ERROR_EXIT_CODE,
             reason: "StartError".into(),
+            // The process has no start time, for which containerd reports the Unix epoch.
             started_at: clock::at(SystemTime::UNIX_EPOCH),
             finished_at: clock::now(),
             id,
@@ -382,7 +397,8 @@ impl PodWorker {
         }
     }
 
-    /// Resolves when the container exceeds a memory limit that no cgroup enforces.
+    /// Polls the container's memory, and resolves when it exceeds its limit. Never resolves if
+    /// there is no limit, or if a cgroup enforces it.
     async fn until_above_memory_limit(&self, running: &Running) {
         let Some(limit) = running.unenforced_memory_limit() else {
             return pending().await;
@@ -402,7 +418,10 @@ impl PodWorker {
     }
 
     /// Starts the container's process. After a configuration error, such as a missing Secret, tries
-    /// again whenever the store changes. Returns `None` if the pod is stopped first.
+    /// again whenever an object of the cluster changes.
+    ///
+    /// Returns `None` if the pod is stopped or deleted first, and `Some(Err(_))` if the process
+    /// cannot be started.
     async fn start(
         &self,
         spec: &Value,
@@ -456,6 +475,7 @@ impl PodWorker {
         super::alpine::adapt_to_busybox(process_spec, &self.cluster.store, pod, spec)
             .map_err(|error| io::Error::other(format!("copying BusyBox: {error}")))?;
 
+        // Docker keeps a container's own files across restarts, unlike Kubernetes.
         if role == RoleInPod::Main
             && let Err(error) = self.keep_files(process_spec, restarts)
         {
@@ -525,6 +545,8 @@ impl PodWorker {
             };
         }
 
+        // To save time, a container may count as ready before the initial delays of its probes have
+        // passed. Cancelling this token announces that to the probe loops.
         let ready_early = CancellationToken::new();
         let skip_probe_delays = async {
             if self.becomes_ready_early(spec, running, started_at).await {
@@ -532,7 +554,7 @@ impl PodWorker {
             }
             pending().await
         };
-        // Only the first branch ever resolves.
+        // Only the first branch ever resolves. The other two are here to run until it does.
         tokio::select! {
             exit = self.await_exit(spec, running, started_at, &ready_early, stop) => exit,
             exit = skip_probe_delays => exit,
@@ -584,8 +606,11 @@ impl PodWorker {
         deadline: Instant,
         mut stop: Option<&mut StopReceiver>,
     ) -> Exit {
-        // A test simulates a crash by freezing a pod and force-deleting it; see `Target::delete`.
-        if self.live_pod().is_none() && running.frozen() {
+        // A test simulates a crash by freezing a pod and then deleting it by force. A frozen
+        // process cannot handle SIGTERM, so it is killed at once. Otherwise its clients would see a
+        // hang.
+        let is_deleted_by_force = self.live_pod().is_none();
+        if is_deleted_by_force && running.frozen() {
             self.signal(running, Signal::SIGKILL);
             return running.wait().await;
         }
@@ -650,7 +675,8 @@ async fn until_stopped(stop: &mut StopReceiver) -> Instant {
     }
 }
 
-/// Waits until the pod's deadline changes, and returns the new one. Never resolves without `stop`.
+/// Waits until the pod's deadline changes, as after a second deletion with a shorter grace period,
+/// and returns the new one. Never resolves without `stop`.
 async fn next_deadline(stop: &mut Option<&mut StopReceiver>, current: Instant) -> Instant {
     let Some(stop) = stop else { return pending().await };
     if stop.changed().await.is_err() {

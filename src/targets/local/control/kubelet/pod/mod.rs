@@ -102,7 +102,7 @@ pub(super) struct PodWorker {
     pub(super) key: ObjectKey,
     pub(super) uid: Value,
     pub(super) runtime: Arc<PodRuntime>,
-    /// The pod as it was when it was bound to its node, for names and events.
+    /// The pod as it was when it was bound to its node. [`Self::live_pod`] returns the current one.
     pub(super) pod: Value,
     /// The lifecycle settings of a Compose service. `None` for an ordinary pod.
     pub(super) compose_lifecycle: Option<ContainerLifecycle>,
@@ -144,6 +144,8 @@ impl PodWorker {
     /// Runs the pod to its end, while watching for reasons to stop it.
     async fn run_pod(&self) {
         let (stop_sender, stop) = watch::channel(None);
+        // The first three branches only set a deadline through `stop_sender`, and keep running. The
+        // pod ends when `run_stages` does.
         tokio::select! {
             () = self.watch_for_deletion(&stop_sender) => {}
             () = self.watch_for_deadline(&stop_sender) => {}
@@ -163,6 +165,7 @@ impl PodWorker {
             {
                 announced_grace = Some(grace);
                 let deadline = Instant::now() + grace;
+                // A deadline can only move to an earlier time.
                 stop.send_modify(|current| {
                     *current = Some(current.unwrap_or(deadline).min(deadline));
                 });
@@ -176,6 +179,7 @@ impl PodWorker {
 
     /// Returns the grace period of the pod's deletion, or `None` if it is not being deleted.
     fn deletion_grace_period(&self) -> Option<Duration> {
+        // Only a forced deletion removes the object while the pod still runs.
         let Some(pod) = self.live_pod() else { return Some(FORCED_GRACE_PERIOD) };
         if !pods::is_terminating(&pod) {
             return None;
@@ -241,7 +245,7 @@ impl PodWorker {
         for spec in list(&self.pod, "/spec/initContainers") {
             let name = text(spec, "/name");
             if kernel_tuning::is_skipped(&self.pod["spec"], spec) {
-                // An init container that only tunes the kernel is skipped.
+                // An init container that only tunes the kernel is not run, and counts as completed.
                 self.report()
                     .containers
                     .insert(name.to_owned(), status::ReportedContainer::completed());
@@ -296,6 +300,7 @@ impl PodWorker {
         loop {
             changes.mark_unchanged();
             match self.prepare_volumes().await {
+                // `set` cannot fail, because the volumes are mounted only once.
                 Ok(volumes) => return self.volumes.set(volumes).is_ok(),
                 Err(message) => self.record_event_once(EventType::Warning, "FailedMount", &message),
             }
@@ -360,6 +365,7 @@ impl PodWorker {
     /// Puts the pod on the network, and enforces the NetworkPolicies before any of its containers
     /// runs. The policies need the pod's address, so they are enforced after the sandbox exists.
     async fn join_network(&self) -> Result<(), TargetError> {
+        // The sandbox exists already if an earlier attempt failed only to enforce the policies.
         if self.sandbox.get().is_none() {
             let hostname = super::start::hostname(&self.pod);
             let address = self.requested_address();
@@ -454,7 +460,8 @@ impl PodWorker {
         self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes the pod's status to the store, unless the node has stopped reporting.
+    /// Writes the pod's status to the store. A node without power reports nothing, so the stored
+    /// status then stays as it was.
     fn publish_status(&self) {
         let report = self.report().clone();
         if self.cluster.nodes.powered_off_for(self.runtime.node()).is_none() {
@@ -529,8 +536,9 @@ fn resolve_image(
         return Ok(image);
     }
 
-    // This init container was added to do work that Docker does without any tool of the image. So
-    // it gets the tools of this machine if the image lacks them.
+    // The conversion from Compose has added this init container to prepare a volume, for example to
+    // set its owner. Docker does that without any tool of the image, so the container gets the
+    // tools of this machine if the image lacks them.
     Ok(image.with_tools(compose::directory_of_image(container)))
 }
 
@@ -543,14 +551,18 @@ fn initial_statuses(pod: &Value) -> BTreeMap<String, status::ReportedContainer> 
     for spec in all_containers(pod) {
         let name = text(spec, "/name");
         let mut status = status::ReportedContainer::waiting(reason);
+        // If the node has rebooted, the pod still has the container's earlier restart count.
         status.restore(pod, name);
         statuses.insert(name.to_owned(), status);
     }
     statuses
 }
 
-/// Returns the main containers that the pod runs without, because their images cannot run here. The
-/// list is empty if no container of the pod can run.
+/// Returns the main containers whose images cannot run here, such as an exporter beside Redis. The
+/// pod's phase and readiness ignore them.
+///
+/// If nothing of the pod can run, no container is left out, so that the pod does not count as
+/// ready.
 fn left_out_containers(
     pod: &Value,
     images: &BTreeMap<String, Result<Image, Unsupported>>,
@@ -563,7 +575,6 @@ fn left_out_containers(
         .map(str::to_owned)
         .collect();
 
-    // The pod is useful as long as one of its containers runs.
     let has_sidecar = list(pod, "/spec/initContainers").iter().any(status::is_sidecar);
     let has_supported_container = unsupported.len() < main_specs.len();
     if has_sidecar || has_supported_container { unsupported } else { Vec::new() }
@@ -592,7 +603,7 @@ async fn alongside_sidecars<T>(
 async fn remove_volume(name: String) {
     let removed = tokio::task::spawn_blocking(move || storage::remove_with_mounts(&name)).await;
     if let Ok(Err(error)) = removed {
-        // The volumes are removed later, with the run's directory.
+        // A warning is enough: the volumes are removed later, with the run's directory.
         tracing::warn!(%error, "a pod's volumes were not removed");
     }
 }

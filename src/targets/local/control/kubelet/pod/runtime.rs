@@ -120,9 +120,11 @@ impl PodRuntime {
     fn record_start(&self, name: String, running: Option<Running>, restarts: u32, log: PathBuf) {
         let mut parts = self.parts();
         let replaced = parts.containers.remove(&name);
+        // The name of a log has the restart count, so a start with the same count reuses the file.
         let previous_log = replaced.map(|instance| instance.log).filter(|old_log| *old_log != log);
 
-        // The node may have lost power while the process was starting.
+        // The node may have lost power while the process was starting. The power cut did not know
+        // of this process yet, so it is killed here.
         if let Some(running) = &running
             && self.power_lost.is_cancelled()
             && let Err(error) = running.signal(Signal::SIGKILL)

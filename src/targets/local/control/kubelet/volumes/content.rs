@@ -44,7 +44,8 @@ pub(super) fn volume_files(
     volume: &Value,
 ) -> Result<Vec<VolumeFile>, String> {
     let projected = &volume["projected"];
-    // Any other volume is treated as a projection with a single source.
+    // A `projected` volume lists several sources. A plain `configMap`, `secret` or `downwardAPI`
+    // volume has the same shape as one of them, so it is read as a list of one.
     let projections =
         if projected.is_null() { slice::from_ref(volume) } else { list(projected, "/sources") };
     let volume_mode = mode_or(projected, "/defaultMode", DEFAULT_FILE_MODE);
@@ -187,8 +188,8 @@ pub(in super::super) fn write(
         return Ok(());
     }
 
-    // The kubelet names the directory after the time. Here the time is fixed, and a counter
-    // follows.
+    // A real kubelet names the directory after the current time. This name has the same form, but
+    // its time is fixed, and only the counter at its end changes.
     let generation = old_name.as_deref().and_then(parse_generation).unwrap_or(0) + 1;
     let new_name = format!("..2006_01_02_15_04_05.{generation:09}");
     let directory = volume.join(&new_name);

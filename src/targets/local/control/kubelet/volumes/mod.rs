@@ -107,6 +107,7 @@ fn plan_volume(
 fn plan_host_path(cluster_name: &str, node: &str, volume: &Value) -> Result<VolumePlan, String> {
     let path = text(volume, "/hostPath/path");
     let path_type = text(volume, "/hostPath/type");
+    // A node here has only directories, so a type such as `File` or `Socket` always fails.
     if !matches!(path_type, "" | "Directory" | "DirectoryOrCreate") {
         let expected = path_type.trim_end_matches("OrCreate").to_lowercase();
         return Err(format!("hostPath type check failed: {path} is not a {expected}"));
@@ -228,7 +229,8 @@ fn plan_persistent_volume(
             mode,
             takes_fs_group: true,
             read_only,
-            // Network storage is writable by every user, and is not a file system of its own.
+            // The mode tells the two kinds of disk apart. One that every user can write to stands
+            // for network storage, which has no `lost+found`.
             is_ext4: mode != WORLD_WRITABLE,
         });
     }
@@ -246,6 +248,7 @@ fn plan_persistent_volume(
     Ok(VolumePlan::Persistent {
         name: node_directory(cluster_name, node, text(source, "/path")),
         mode: if is_provisioned { WORLD_WRITABLE } else { OWNER_WRITABLE },
+        // Kubernetes applies `fsGroup` to a `local` volume, but not to a `hostPath`.
         takes_fs_group: !is_host_path,
         read_only,
         is_ext4: false,
@@ -349,6 +352,7 @@ pub(super) fn mounts(
         });
     }
 
+    // `/data` must be mounted before `/data/logs`, or it would hide it.
     mounts.sort_by_key(|mount| mount.target.components().count());
     Ok(mounts)
 }
