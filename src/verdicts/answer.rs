@@ -29,8 +29,8 @@ impl Fix {
         }
     }
 
-    /// Merges fixes into one unverified fix, without repetitions. `None` if they have neither a
-    /// text nor a correction.
+    /// Merges fixes into one unverified fix, without repetitions. It is safe for existing data only
+    /// if all of them are. Returns `None` if they have neither a text nor a correction.
     pub(crate) fn joined<'f>(fixes: impl IntoIterator<Item = &'f Self>) -> Option<Self> {
         let mut texts = Vec::new();
         let is_safe_for_existing_data = true;
@@ -67,8 +67,8 @@ impl ScenarioResult {
         self.errors().find_map(|error| error.citation.as_deref())
     }
 
-    /// Returns the lines to edit: the scenario's own list or, if that is empty, the lines of its
-    /// errors.
+    /// Returns the lines of the manifests that the scenario's outcome refers to. If it has none,
+    /// returns the lines of its errors.
     pub(crate) fn lines_to_edit(&self) -> impl Iterator<Item = &Place> {
         let places: Vec<&Place> = if self.manifests.is_empty() {
             self.errors().filter_map(|error| error.place.as_ref()).collect()
@@ -80,8 +80,8 @@ impl ScenarioResult {
 }
 
 impl Verdict {
-    /// Returns the errors after which the run went on with a repaired copy of the manifests. Each
-    /// fails the run.
+    /// Returns the errors that kept the manifests from building. The run repaired them in a copy
+    /// and went on, but each still fails the run.
     pub(crate) fn build_errors(&self) -> Vec<Reported> {
         self.findings().into_iter().filter(|reported| reported.finding.repaired_in_copy).collect()
     }
@@ -108,17 +108,21 @@ impl Verdict {
     }
 }
 
+/// Replaces the citation of each finding by the one that `coverage` has located in the documents.
+/// If it has located none for this guarantee, the citation is removed.
 fn fill_in_citations(scenario: &mut ScenarioResult, coverage: &Coverage) {
     let located = coverage.citations.get(&scenario.guarantee);
     for finding in &mut scenario.findings {
         let Some(citation) = &finding.citation else { continue };
-        // This flag belongs to the step that failed, so it is not taken from the located citation.
+        // `added_by_us` says that the failed step demands more than the document does. Only the
+        // finding knows which step failed, so its value is kept.
         let added_by_us = citation.added_by_us;
         finding.citation =
             located.map(|located| Box::new(Citation { added_by_us, ..located.clone() }));
     }
 }
 
+/// Adds a warning for each citation of the scenario's guarantee that does not match the documents.
 fn warn_of_mismatches(scenario: &mut ScenarioResult, coverage: &Coverage) {
     let Some(mismatches) = coverage.mismatches.get(&scenario.guarantee) else { return };
     for CitationMismatch { id, text, place, fix } in mismatches {

@@ -115,6 +115,7 @@ impl Ending {
     /// label at its start.
     pub(crate) fn summary_line(&self, paint: impl FnOnce(String) -> String) -> String {
         let label = self.exit.label();
+        // Some reasons begin with the label, as `not tested: A-1` does. It is shown only once.
         let reason = self.reason.strip_prefix(&format!("{label}: ")).unwrap_or(&self.reason);
         format!("{} (exit {}): {reason}", paint(label), self.exit.code())
     }
@@ -136,6 +137,7 @@ impl Verdict {
         if self.interrupted {
             return self.exit_when_interrupted();
         }
+        // A run may be split into shards for several machines. One that got no test is no failure.
         if self.scenarios.is_empty() && self.shard.as_ref().is_some_and(|shard| shard.is_empty) {
             return Ending::new(
                 Exit::Conformant,
@@ -145,6 +147,7 @@ impl Verdict {
         if self.scenarios.is_empty() {
             return Ending::new(Exit::Undecided, "nothing was selected, so nothing ran");
         }
+        // Only the scenario of an event has a `Survival`, the record of what became of the writes.
         let is_run_of_events = self.scenarios.iter().all(|scenario| scenario.survival.is_some());
         if is_run_of_events {
             return self.exit_for_events(strict);
@@ -163,13 +166,17 @@ impl Verdict {
             );
         }
 
+        // A guarantee is undecided if a scenario was skipped on purpose, and that never passes. It
+        // is not proven if the target (the environment of the run) cannot run its scenarios. That
+        // passes without `strict`, except in the cases below.
         if counts.undecided > 0 || self.scenarios.iter().any(has_stand_in_that_does_not_start) {
             return Ending::new(Exit::Undecided, format!("not tested: {}", self.untested_ids()));
         }
         if let Some(reason) = self.first_untested_subject() {
             return Ending::new(Exit::Undecided, reason);
         }
-        // If no pod can run, only the checks of the manifests have run. That is too little to pass.
+        // If the target cannot start pods as the users that they need, only the scenarios that read
+        // the manifests have run. That is too little to pass.
         if self.scenarios.iter().any(needs_another_user) {
             return Ending::new(
                 Exit::Undecided,
@@ -210,10 +217,12 @@ impl Verdict {
     /// Returns the exit code of a run in which some guarantees hold and none failed.
     fn exit_when_none_failed(&self, strict: bool) -> Ending {
         let counts = self.counts();
+        // `holds` includes the guarantees that were tested only in part.
         let fully_holding = counts.holds - counts.in_part;
         let verb = if fully_holding == 1 { "holds" } else { "hold" };
 
-        if counts.gaps() == 0 {
+        let is_fully_tested = counts.gaps() == 0;
+        if is_fully_tested {
             let subject = if counts.holds == 1 {
                 "the one guarantee".into()
             } else {
@@ -241,9 +250,13 @@ impl Verdict {
 
     /// Describes all violations, blocked guarantees and errors in one sentence; `None` if the run
     /// found none.
+    ///
+    /// A guarantee is blocked if its scenario failed because of a fault that it is not about, such
+    /// as a Redis that does not start.
     fn describe_faults(&self) -> Option<String> {
         let counts = self.counts();
         let blocked = self.blocked_count();
+        // `counts` includes the blocked guarantees among the violated ones.
         let violated = counts.violated - blocked;
         let mut parts = Vec::new();
 
@@ -271,6 +284,7 @@ impl Verdict {
             ));
         }
 
+        // A scenario may have passed only because the run took out a container that crashes.
         if let Some((_, cause)) = self.bypassed_crash() {
             parts.push(cause.text.clone());
         }
@@ -287,8 +301,9 @@ impl Verdict {
         if parts.is_empty() { None } else { Some(parts.join("; ")) }
     }
 
-    /// Returns the start of the text of the first finding about something untested, up to the `: `
-    /// before its reason. The report shows that reason with the finding itself.
+    /// Returns the start of the first finding (reported problem) about something untested, such as
+    /// `Deployment shop/redis was not tested`. The reason after the `: ` is left out, because the
+    /// report shows it with the finding itself.
     fn first_untested_subject(&self) -> Option<String> {
         let first = self
             .findings()
@@ -318,7 +333,8 @@ impl Verdict {
     }
 
     /// Describes the first doubt, with the events that have it. A doubt is a reason why an event
-    /// that lost no writes still proves nothing.
+    /// that lost no writes still proves nothing, such as a race in the manifests that may lose
+    /// writes another time.
     fn describe_doubt(&self) -> Option<String> {
         let doubt = self.event_results().find_map(|(_, survival)| survival.doubt())?;
         let kept = self.list_events("this run kept the writes at", |_, survival| {
@@ -360,8 +376,8 @@ impl Verdict {
             if let Some(reason) = not_proven {
                 return Ending::new(Exit::Undecided, reason);
             }
-            if let Some(unproven) = self.describe_doubt() {
-                return Ending::new(Exit::Undecided, format!("--strict: {unproven}"));
+            if let Some(doubt) = self.describe_doubt() {
+                return Ending::new(Exit::Undecided, format!("--strict: {doubt}"));
             }
         }
 
@@ -376,6 +392,8 @@ impl Verdict {
             return None;
         }
 
+        // `NeverStarts` also covers a Redis that did not come back after the event. If it
+        // acknowledged no write, it did not even start before.
         if self.all_events_ended_as(survival::Fate::NeverStarts)
             && self.event_results().all(|(_, survival)| survival.acknowledged == 0)
         {
@@ -406,7 +424,9 @@ impl Verdict {
 
         let mut parts: Vec<String> =
             [accepted_loss, doubt, not_recovered].into_iter().flatten().collect();
-        if parts.is_empty() && self.event_results().next().is_some() {
+        // A run that tests only workers says nothing about the writes.
+        let has_tested_writes = self.event_results().next().is_some();
+        if parts.is_empty() && has_tested_writes {
             parts.push("no acknowledged write is lost".to_owned());
         }
         parts.extend(workers);
@@ -422,7 +442,9 @@ impl Verdict {
             .filter(|survival| survival.loses_earlier_writes())
             .collect();
 
-        let Some(event) = losing_results.iter().map(|survival| survival.event).min() else {
+        let first_losing_event = losing_results.iter().map(|survival| survival.event).min();
+        let Some(event) = first_losing_event else {
+            // All writes from before the events are kept. Some made during an event may be lost.
             let lost = self.list_events("the last writes are lost at", |_, survival| {
                 survival.lost_in_flight().is_some()
             })?;
@@ -454,9 +476,13 @@ impl Verdict {
     fn describe_workers(&self) -> Option<&'static str> {
         let workers =
             self.event_and_worker_results().flat_map(|(_, survival)| &survival.details.workers);
-        // `false` is less than `true`, so one worker that does not listen again decides.
-        let all_listen = workers.filter_map(|worker| worker.listens.is_listening_again()).min()?;
-        if all_listen {
+        let listens_again: Vec<bool> =
+            workers.filter_map(|worker| worker.listens.is_listening_again()).collect();
+        if listens_again.is_empty() {
+            return None;
+        }
+
+        if listens_again.iter().all(|listens| *listens) {
             Some("the tested workers listen again")
         } else {
             Some("a worker depends on the data of Redis")
@@ -474,6 +500,7 @@ impl Verdict {
         let untested = list_required(&results, &[Fate::NotTried]);
 
         match ending.exit {
+            // A loss at a required event outweighs every other result except an interruption.
             Exit::Conformant | Exit::Undecided | Exit::Violated | Exit::Unusable
                 if !losing_events.is_empty() =>
             {
@@ -483,10 +510,8 @@ impl Verdict {
                 )
             }
             Exit::Conformant if !untested.is_empty() => {
-                let why = self
-                    .describe_doubt()
-                    .map(|unproven| format!("; {unproven}"))
-                    .unwrap_or_default();
+                let why =
+                    self.describe_doubt().map(|doubt| format!("; {doubt}")).unwrap_or_default();
                 Ending::new(Exit::Undecided, format!("--require: not tested: {untested}{why}"))
             }
             _ => ending,
@@ -524,6 +549,7 @@ fn list_required(
     let mut names = Vec::new();
     for (event, fate, redis) in results {
         if wanted_fates.contains(fate) {
+            // The name is empty if no Redis has a result for the event.
             names.push(if redis.is_empty() {
                 event.to_string()
             } else {
@@ -551,6 +577,8 @@ fn has_stand_in_that_does_not_start(scenario: &super::ScenarioResult) -> bool {
     else {
         return false;
     };
+
+    // `assumed` lists how the run differed from production, and that includes each stand-in.
     scenario
         .assumed
         .iter()
@@ -607,6 +635,7 @@ impl Mutation {
             return Ending::new(Exit::Survived, format!("survived: {}", survivors.join(", ")));
         }
 
+        // A mutant is killed if its guarantee notices it. No other fate is left here.
         let killed = self.mutants.len() - undecided.len();
         if killed == 0 {
             return Ending::new(Exit::Undecided, format!("not tested: {}", undecided.join(", ")));

@@ -58,12 +58,16 @@ pub struct Finding {
     /// one. Reports count hints and do not show them.
     #[serde(default, rename = "hint", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_hint: bool,
-    /// Whether the manifests do not work, provided that the finding's assumptions hold. Such a
-    /// finding is an error if it has no assumptions.
+    /// Whether the finding says that the manifests do not work, and does not only name a risk. Such
+    /// a finding is an error only if it rests on no assumption, so this can be true of a warning
+    /// too.
     #[serde(skip)]
     pub(crate) is_failure: bool,
-    /// The command `gate` sets this for a fault that blocks guarantees. Stored JSON also uses a
-    /// finding with this field to record why a scenario did not try its guarantee.
+    /// Set on two kinds of findings that say why a guarantee was not tried:
+    ///
+    /// * The command `gate` reports a fault that blocks guarantees, such as a Redis that does not
+    ///   start, as a finding with [`GuaranteeGap::Blocked`].
+    /// * The JSON of a scenario has no field for its gap, so the gap is stored as an extra finding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) gap: Option<GuaranteeGap>,
     /// The section of the design document that states the guarantee, if the finding is about a
@@ -77,8 +81,9 @@ pub struct Finding {
     /// The text of the line to edit, without secrets, if the finding is about a guarantee.
     #[serde(skip)]
     pub(crate) excerpt: Option<String>,
-    /// The location of the container or the template, if the line to edit is in a config file or in
-    /// Helm values. An `accept` entry of the user's config file may name these files too.
+    /// Earlier locations of the finding. If the line to edit is in a config file of Redis or in
+    /// Helm values, this has the container or the template that uses it. An `accept` entry of the
+    /// user's config file may name these files too.
     #[serde(skip)]
     pub(crate) related: Vec<Place>,
     /// The differences between the run and production on which the finding rests. Reports list them
@@ -138,7 +143,7 @@ pub struct Fix {
     pub(crate) corrected_redis: Option<String>,
 }
 
-/// A value that a step expected and did not find.
+/// A value that a step expected and did not find, and that a fix should therefore set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Correction {
     /// A setting of Redis or its Sentinels, as a config file would have it.
@@ -151,6 +156,8 @@ pub(crate) enum Correction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum FixKind {
+    /// Add a startup probe to a container that has none.
     NewStartupProbe,
+    /// Give the existing startup probe more time.
     LongerStartupProbe,
 }

@@ -126,9 +126,11 @@ impl Finding {
         (&self.id, &self.subject) == (&other.id, &other.subject)
     }
 
-    /// Whether this finding, from another event, explains `unexplained`, whose cause is unknown. It
-    /// does if its evidence contains the last line of the evidence of `unexplained`. Digits are
-    /// ignored, because times and pods may differ.
+    /// Whether this finding, from another event, explains `unexplained`, whose cause is unknown.
+    ///
+    /// The last line of the evidence of `unexplained`, such as an error in the log, is its symptom.
+    /// This finding explains it if it was observed with the same line. Digits are ignored, because
+    /// times and pods may differ.
     fn explains(&self, unexplained: &Self) -> bool {
         let without_digits = |line: &String| line.replace(char::is_numeric, "");
         let symptom = unexplained.evidence.last().map(without_digits);
@@ -155,6 +157,7 @@ impl Finding {
         let severity = match self.severity {
             _ if self.is_hint => "hint",
             Severity::Warning => "warning",
+            // `not tested[not-tested]` would say the same twice.
             Severity::Untested if self.id == "not-tested" => return "not tested".into(),
             Severity::Untested => "not tested",
             Severity::Error => "error",
@@ -213,8 +216,10 @@ impl Fix {
     /// that.
     pub(crate) fn general_caution(&self) -> Option<&'static str> {
         let has_own_caution = !self.steps.is_empty() || self.text.contains("Copy the data first");
-        (!self.safe_for_existing_data && !has_own_caution)
-            .then_some("Rolling this out can lose existing data. Back it up first.")
+        if self.safe_for_existing_data || has_own_caution {
+            return None;
+        }
+        Some("Rolling this out can lose existing data. Back it up first.")
     }
 }
 
@@ -264,8 +269,10 @@ impl ScenarioResult {
 
         let mut findings = survival.details.findings.clone();
         if self.outcome.standing() == Standing::Broken {
+            // The test itself failed, so it proves no error.
             findings.retain(|finding| finding.severity == Severity::Warning);
         } else if findings.is_empty() && (failed || loses_needed_data) {
+            // A result from an older report has no findings, but only sentences on its causes.
             for cause in &survival.causes {
                 let finding = survival.finding(SURVIVAL_RULE_ID, severity, cause.text.clone());
                 findings.push(Finding { place: cause.place.clone(), ..finding });
@@ -329,7 +336,8 @@ impl Verdict {
             }
         }
 
-        // A finding that belongs to no scenario replaces an equal one that is less severe.
+        // `other_findings` belong to no scenario, such as those that the manifests alone show. Each
+        // is added, and it replaces an equal finding that is less severe.
         for other in &self.other_findings {
             merged.retain(|known| {
                 let is_same = known.is_same_finding(&other.system, &other.finding);
@@ -383,6 +391,8 @@ impl Verdict {
                 other.system == scenario.system && other_survival.redis == survival.redis
             })
             .collect();
+
+        // Only an event that lost no writes takes its cause from another event.
         if survival.lost == 0 {
             explain_unknown_causes(&mut findings, &events_of_redis);
         }
@@ -390,9 +400,14 @@ impl Verdict {
 
         let is_skipped = matches!(scenario.outcome, Outcome::Skipped { .. });
         let no_event_ran = events_of_redis.iter().all(|(other, other_survival)| {
-            other_survival.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken
+            let has_failed =
+                matches!(other.outcome.standing(), Standing::Broken | Standing::Violated);
+            other_survival.fate == Fate::NotTried && !has_failed
         });
+        // A scenario that tests only workers (applications of Redis) has its own result, whatever
+        // became of the events.
         let is_untested = is_skipped || (no_event_ran && !survival.details.only_workers);
+        // A more serious finding, even one that the user accepts, is reported in its place.
         let has_only_warnings = findings
             .iter()
             .all(|finding| finding.severity == Severity::Warning && finding.accepted.is_none());
@@ -444,7 +459,8 @@ fn is_duplicate(known: &Reported, finding: &Finding, scenario: &ScenarioResult) 
     let is_about_guarantee =
         finding.id == scenario.guarantee || finding.subject == scenario.guarantee;
     if finding.severity == Severity::Warning && is_about_guarantee {
-        // The warnings about a guarantee have the same id and subject, so their texts are compared.
+        // Two different warnings about one guarantee have the same id and subject, and would be
+        // merged into one. So their texts are compared.
         let other = &known.finding;
         return known.system == scenario.system
             && (&other.id, &other.text, &other.place)
@@ -469,8 +485,11 @@ fn explain_unknown_causes(findings: &mut [Finding], events: &[(&ScenarioResult, 
     }
 }
 
-/// Whether the finding is a prediction about another event, which runs only on request and has run.
-/// The result of that event replaces the prediction.
+/// Whether the finding only predicts the result of another event, and that event has really run.
+///
+/// Some events, such as those that drive Redis to a limit, run only if the user names them. Other
+/// events may report what the manifests suggest about them. If such an event ran, its own result
+/// replaces that prediction.
 fn is_superseded_prediction(
     finding: &Finding,
     survival: &Survival,

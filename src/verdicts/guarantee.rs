@@ -90,8 +90,10 @@ impl Guarantee<'_> {
     }
 }
 
-/// Returns a sort key by which `HA-2` comes before `HA-10`. The key has one entry for each run of
-/// digits or of other characters: its value if it is a number, and its bytes.
+/// Returns a sort key by which `HA-2` comes before `HA-10`.
+///
+/// The id is split into runs of digits and of other characters, here `HA-` and `10`. Each entry of
+/// the key has the value of one run, if that is a number, and then its bytes.
 pub(crate) fn id_order(id: &str) -> Vec<(Option<u64>, Vec<u8>)> {
     let parts = id.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
     parts.map(|part| (String::from_utf8_lossy(part).parse().ok(), part.to_vec())).collect()
@@ -126,14 +128,21 @@ impl Outcome {
     }
 }
 
+fn have_same_guarantee(one: &ScenarioResult, other: &ScenarioResult) -> bool {
+    one.system == other.system && one.feature == other.feature && one.guarantee == other.guarantee
+}
+
 /// Returns the status of a guarantee with these scenarios.
 fn combined_standing(scenarios: &[&ScenarioResult]) -> Standing {
+    // The gap of a scenario says why it did not try its whole guarantee.
     let has_gap = |gap: GuaranteeGap| scenarios.iter().any(|scenario| scenario.gap == Some(gap));
     let any_passed = scenarios.iter().any(|scenario| scenario.outcome == Outcome::Passed);
     let worst = scenarios.iter().map(|scenario| scenario.outcome.standing()).max();
 
     match worst.unwrap_or(Standing::Undecided) {
         Standing::Holds if has_gap(GuaranteeGap::InPart) => Standing::HoldsInPart,
+        // The target could not run one scenario, but another one passed. That counts only if the
+        // passed one is more than a side check.
         Standing::NotProven if any_passed && !has_gap(GuaranteeGap::OnlySideChecks) => {
             Standing::HoldsInPart
         }
@@ -145,28 +154,27 @@ impl Verdict {
     /// Returns the guarantees in the order in which they first appear, each with all its scenarios.
     #[must_use]
     pub fn guarantees(&self) -> Vec<Guarantee<'_>> {
-        let mut guarantees: Vec<Guarantee<'_>> = Vec::new();
+        let mut groups: Vec<Vec<&ScenarioResult>> = Vec::new();
         for result in &self.scenarios {
-            let existing = guarantees
-                .iter_mut()
-                .rev()
-                .find(|known| known.is_about(&result.system, &result.feature, &result.guarantee));
+            let existing =
+                groups.iter_mut().rev().find(|group| have_same_guarantee(group[0], result));
             match existing {
-                Some(known) => known.scenarios.push(result),
-                None => guarantees.push(Guarantee {
-                    system: &result.system,
-                    feature: &result.feature,
-                    id: result.guarantee.clone(),
-                    promise: &result.promise,
-                    // The real status is computed below.
-                    standing: Standing::Holds,
-                    scenarios: vec![result],
-                }),
+                Some(group) => group.push(result),
+                None => groups.push(vec![result]),
             }
         }
 
-        for guarantee in &mut guarantees {
-            guarantee.standing = combined_standing(&guarantee.scenarios);
+        let mut guarantees = Vec::new();
+        for scenarios in groups {
+            let first = scenarios[0];
+            guarantees.push(Guarantee {
+                system: &first.system,
+                feature: &first.feature,
+                id: first.guarantee.clone(),
+                promise: &first.promise,
+                standing: combined_standing(&scenarios),
+                scenarios,
+            });
         }
         guarantees
     }

@@ -192,7 +192,7 @@ pub enum State {
 /// A time in which clients were without Redis.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
-    /// From the first failure until writes were acknowledged again for good.
+    /// From the first failure until writes were acknowledged again, with no failure after that.
     #[serde(flatten)]
     pub span: Span,
     /// Whether writes were acknowledged again. If not, the span ends with the observation.
@@ -207,8 +207,8 @@ pub struct Loss {
     pub span: Span,
     /// The number of lost writes.
     pub writes: usize,
-    /// Whether all writes from before the fault are lost. The span is then only the age of the
-    /// test's data, and not a recovery point.
+    /// Whether all writes from before the fault are lost. The span then only shows how long the
+    /// test had been writing, and is not a recovery point: older data would have been lost too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub total: bool,
 }

@@ -24,8 +24,9 @@ pub(crate) struct SurvivalLimits {
 }
 
 impl SurvivalLimits {
-    /// Describes the outage if it was too long and the loss is within its limit. Other scenarios
-    /// that ran at the same time may have caused such an outage, so the caller tries again.
+    /// Describes the outage if it is the only thing over its limit, and only by its measured time.
+    /// Other scenarios that ran at the same time may have caused such an outage, so the caller
+    /// tries again. That would not help if too much was lost as well.
     pub(crate) fn describe_long_outage(&self, survival: &Survival) -> Option<String> {
         let loses_too_much = matches!(
             self.max_loss.map(|limit| compare_loss(survival, limit)),
@@ -76,6 +77,7 @@ fn compare_loss(survival: &Survival, limit: Duration) -> LimitCheck {
     if in_flight.lost == 0 {
         LimitCheck::WithinLimit
     } else if limit.is_zero() {
+        // `--max-loss 0s` allows no lost write, however short its stretch was.
         LimitCheck::Exceeded("writes made during the event are lost".into())
     } else if lost_time > limit {
         LimitCheck::TooLong(format!("{lost_time:?} of writes are lost"))
@@ -113,6 +115,7 @@ impl Verdict {
 
         for ((system, redis), results) in by_redis {
             let mut limits = limits_for(&system, &redis);
+            // Such an event is checked with the other Redis, and does not count as missing here.
             limits.require.retain(|event| !is_listed_under_other_redis(&results, *event));
 
             let (mut tried, mut untried): (Vec<_>, Vec<_>) =
@@ -128,8 +131,9 @@ impl Verdict {
                 missing_events.retain(|event| !shard.leaves_out(&system, &redis, *event));
             }
 
-            // The finding goes to the first event that was tried. In a shard there may be none,
-            // because other shards may have all the events that can happen to this Redis.
+            // A finding needs a scenario to carry it, and the first tried one does. In a shard
+            // there may be none, because other shards may have all the events that can happen to
+            // this Redis. An untried scenario then carries it.
             let reporting_scenario = if tried.is_empty() && shard.is_some() {
                 untried.first_mut()
             } else {
@@ -186,6 +190,7 @@ impl ScenarioResult {
             self.check_limit("loss-too-large", &setting, |survival| compare_loss(survival, limit));
         }
 
+        // `--require` needs no measurement, but is reported like a limit that is exceeded.
         let Some(survival) = &self.survival else { return };
         let is_required = limits.require.contains(&survival.event);
         if is_required && survival.fails_requirement() {
@@ -194,6 +199,7 @@ impl ScenarioResult {
             });
         }
 
+        // Where the data must be kept, a run that may have kept it by luck is not enough.
         let Some(survival) = &mut self.survival else { return };
         let needs_data = is_required || limits.max_loss.is_some() || survival.must_keep_data();
         if needs_data && let Some(finding) = unproven_finding(survival) {
@@ -209,6 +215,8 @@ impl ScenarioResult {
         limit_name: &str,
         measure: impl Fn(&Survival) -> LimitCheck,
     ) {
+        // For a result without findings, `findings()` derives some from its causes. They are stored
+        // below together with the new one, because they would not be derived any more after that.
         let mut findings = self.findings();
         let failed = self.outcome.standing() == Standing::Violated;
         let Some(survival) = &mut self.survival else { return };
@@ -224,6 +232,7 @@ impl ScenarioResult {
                 );
                 findings.push(survival.finding("limit-not-measured", Severity::Untested, text));
             }
+            // The machine itself stalled, so the time says nothing about Redis.
             (LimitCheck::TooLong(description), Some(stall)) => {
                 self.outcome = Outcome::Broken {
                     step: limit_name.into(),

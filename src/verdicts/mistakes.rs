@@ -12,8 +12,8 @@ use super::{Ending, Exit, MutantResult, Mutation, finding::Finding};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The result of a guarantee under one mistake. If its scenarios differ, the variant that is
-/// declared first decides.
+/// The result of a guarantee under one mistake. If its scenarios have different results, the one
+/// that comes first in this enum counts: one violation is enough.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 pub(crate) enum Reaction {
@@ -69,12 +69,14 @@ pub(crate) struct ChallengedGuarantee {
     /// The guarantee in one sentence.
     pub(crate) promise: String,
     pub(crate) mistakes: Vec<MistakeAttempt>,
-    /// Whether a mistake changed something that the guarantee checks, or the guarantee checks
-    /// nothing. Only then is the guarantee to blame if it holds under every mistake.
+    /// Whether the guarantee is to blame if it holds under every mistake. It is if a mistake
+    /// changed something that it checks, or if it checks nothing. It is not if, for example, it
+    /// checks a setting that no mistake changes.
     #[serde(skip)]
     pub(crate) is_touched: bool,
-    /// Whether the guarantee reads back the writes, but no general mistake makes that check fail.
-    /// Failing checks of settings and fields do not make up for it.
+    /// Whether the guarantee reads back the writes, and still held under a mistake that loses data,
+    /// while no other general mistake violated it. It then does not count as turning red, even if
+    /// its checks of settings and fields fail.
     #[serde(skip)]
     pub(crate) misses_lost_data: bool,
 }
@@ -131,18 +133,20 @@ pub(crate) struct MistakeResult {
     pub(crate) fate: MistakeFate,
 }
 
-/// Whether a run can judge the guarantees, the mistakes or both. If the user selects only some
-/// mistakes, they need not turn every guarantee red. If the user selects only some guarantees, they
-/// need not notice every mistake.
+/// The user's selection, which decides whether a run can judge the guarantees, the mistakes or
+/// both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum MutationScope {
+    /// All guarantees run against all mistakes, and both are judged.
     #[default]
     Both,
-    /// Only the guarantees can be judged.
+    /// Some guarantees run against all mistakes. Only the guarantees are judged, because a few of
+    /// them need not notice every mistake.
     Guarantees,
-    /// Only the mistakes can be judged.
+    /// All guarantees run against some mistakes. Only the mistakes are judged, because a few of
+    /// them need not turn every guarantee red.
     Mistakes,
-    /// Some guarantees run against some mistakes.
+    /// Some guarantees run against some mistakes. Both are judged, against each other.
     Selected,
 }
 
@@ -161,6 +165,7 @@ pub(crate) struct Mistakes {
 /// in a team's own systems.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MutationRun {
+    /// The baseline, and the mutants of the built-in systems.
     pub(crate) mutation: Mutation,
     /// The finding that the command `verify` reports for a noticed mutant, by the mutant's index.
     pub(crate) findings: BTreeMap<usize, Finding>,
@@ -176,7 +181,8 @@ impl From<&Mutation> for MutationRun {
 impl MutationRun {
     pub(crate) fn add_mutant(&mut self, result: MutantResult, finding: Option<Finding>) {
         if let Some(finding) = finding {
-            self.findings.insert(self.mutation.mutants.len(), finding);
+            let index_of_new_mutant = self.mutation.mutants.len();
+            self.findings.insert(index_of_new_mutant, finding);
         }
         self.mutation.mutants.push(result);
     }
@@ -194,7 +200,8 @@ impl MutationRun {
             return mistakes_ending;
         }
 
-        let worst = [Exit::Unusable, Exit::Survived, Exit::Undecided]
+        let worst_first = [Exit::Unusable, Exit::Survived, Exit::Undecided];
+        let worst = worst_first
             .into_iter()
             .find(|exit| [mistakes_ending.exit, mutants_ending.exit].contains(exit));
         Ending {
@@ -222,11 +229,14 @@ impl Mistakes {
         ]
         .concat();
         let never_red = self.guarantees_with(Proof::NeverRed);
-        let untested = self.guarantees_with(Proof::NotTested);
-        let untried = self.guarantees_with(Proof::NotTried);
+        // An untested guarantee could not run under any mistake. An untried one held, but no
+        // mistake changed what it checks.
+        let untested_guarantees = self.guarantees_with(Proof::NotTested);
+        let untried_guarantees = self.guarantees_with(Proof::NotTried);
         let survivors = self.mistakes_with(|fate| *fate == MistakeFate::Survived);
-        let undecided = self.mistakes_with(|fate| matches!(fate, MistakeFate::Undecided { .. }));
-        let killed = self
+        let untested_mistakes =
+            self.mistakes_with(|fate| matches!(fate, MistakeFate::Undecided { .. }));
+        let noticed_count = self
             .results
             .iter()
             .filter(|result| matches!(result.fate, MistakeFate::Killed { .. }))
@@ -236,14 +246,17 @@ impl Mistakes {
             Exit::Unusable
         } else if !never_red.is_empty() || !survivors.is_empty() {
             Exit::Survived
-        } else if !untested.is_empty() || !untried.is_empty() || killed == 0 {
+        } else if !untested_guarantees.is_empty()
+            || !untried_guarantees.is_empty()
+            || noticed_count == 0
+        {
             Exit::Undecided
         } else {
             Exit::Conformant
         };
 
         let summary = match (exit, self.scope) {
-            (Exit::Conformant, MutationScope::Both) if !undecided.is_empty() => {
+            (Exit::Conformant, MutationScope::Both) if !untested_mistakes.is_empty() => {
                 Some("every guarantee turns red, and no tested mistake goes unnoticed")
             }
             (Exit::Conformant, MutationScope::Both) => {
@@ -255,7 +268,7 @@ impl Mistakes {
             (Exit::Conformant, MutationScope::Mistakes) => {
                 Some("no selected mistake goes unnoticed")
             }
-            (Exit::Undecided, _) if killed == 0 => Some("no mistake proves anything here"),
+            (Exit::Undecided, _) if noticed_count == 0 => Some("no mistake proves anything here"),
             _ => None,
         };
 
@@ -270,8 +283,8 @@ impl Mistakes {
             list_between("the test itself failed for", &broken, ""),
             list_between(never_red_prefix, &never_red, " red"),
             list_between(survivors_prefix, &survivors, ""),
-            list_between("not tried:", &untried, ""),
-            list_between("not tested:", &[untested, undecided].concat(), ""),
+            list_between("not tried:", &untried_guarantees, ""),
+            list_between("not tested:", &[untested_guarantees, untested_mistakes].concat(), ""),
         ];
         Ending { exit, reason: parts.into_iter().flatten().collect::<Vec<_>>().join("; ") }
     }

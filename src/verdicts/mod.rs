@@ -100,6 +100,8 @@ pub enum Outcome {
 }
 
 /// One finished scenario.
+// `remote = "Self"` turns the derived code into plain functions. `stored.rs` implements the traits
+// with them, and stores `gap` as a finding.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 #[non_exhaustive]
@@ -128,7 +130,8 @@ pub struct ScenarioResult {
     /// title even if this field is `None`.
     #[serde(default, rename = "title", skip_serializing_if = "Option::is_none")]
     pub(crate) stated_title: Option<String>,
-    /// Why the scenario did not try its whole guarantee. In JSON, this is one of the findings.
+    /// Why the scenario did not try its whole guarantee, for example because another fault blocked
+    /// it. In JSON, this is one of the findings.
     #[serde(skip)]
     pub(crate) gap: Option<GuaranteeGap>,
     /// The caveats that a report shows if the scenario passed.
@@ -142,12 +145,12 @@ pub struct ScenarioResult {
     /// The value that each passing check saw.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) checks: Vec<PassedCheck>,
-    /// The index of the last step that began. A step that is defined by other steps is counted as
-    /// those steps.
+    /// The index of the last step that began. Unlike in `steps`, a step that a feature defines in
+    /// terms of other steps is counted as those steps.
     #[serde(skip)]
     pub(crate) last_step: Option<usize>,
-    /// The line of the step that failed. If that step is defined by other steps, the line of each
-    /// definition follows, down to the innermost step.
+    /// The line of the step that failed. If a feature defines that step in terms of other steps,
+    /// the line of each definition follows, down to the innermost step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) step_lines: Vec<StepLine>,
     /// Measurements and observations: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
@@ -239,8 +242,8 @@ impl Verdict {
             matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. })
                 && scenario.gap.is_none()
         });
-        let all_faults_ran = self.event_results().all(|(_, event)| {
-            event.fate != survival::Fate::NotTried && event.details.faults_left_out.is_none()
+        let all_faults_ran = self.event_results().all(|(_, result)| {
+            result.fate != survival::Fate::NotTried && result.details.faults_left_out.is_none()
         });
         all_scenarios_ran && all_faults_ran
     }
@@ -280,7 +283,8 @@ pub(crate) mod milliseconds {
         time: &Duration,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        serializer.serialize_f64((time.as_secs_f64() * 10_000.0).round() / 10.0)
+        let tenths_of_milliseconds = (time.as_secs_f64() * 10_000.0).round();
+        serializer.serialize_f64(tenths_of_milliseconds / 10.0)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(

@@ -29,8 +29,8 @@ pub(crate) enum Qualifier {
     WithoutContainer { container: String },
     /// A copy of the manifests ran, in which the run had repaired a fault.
     RepairedCopy,
-    /// The scenario limits how much time of writes may be lost, and the run did not wait that long.
-    /// `by` names what the limit was judged by instead, such as `the save rules`.
+    /// The scenario limits the period whose writes may be lost, and the run did not wait for that
+    /// whole period. `by` names what the limit was judged by instead, such as `the save rules`.
     Shortened { by: String },
     /// Any other assumption. `phrase` is the short text beside the guarantee, and `reason` is a
     /// whole sentence.
@@ -46,6 +46,7 @@ impl Qualifier {
             return Self::NotAsked { member: subject, reason };
         }
 
+        // Some kinds have a variant of their own. The others become `Assumed`, with a short text.
         let phrase = match assumption.kind {
             AssumptionKind::Added => return Self::Added { what: subject },
             AssumptionKind::Caveat => subject,
@@ -74,6 +75,7 @@ impl Qualifier {
 
     /// Returns a short description, such as `without the container stats`.
     pub(crate) fn summary(&self) -> String {
+        // One qualifier gives exactly one description.
         short_descriptions([self]).concat()
     }
 }
@@ -131,13 +133,12 @@ fn short_descriptions<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -
     let mut settings = Vec::new();
     let mut other_phrases = Vec::new();
     let mut is_repaired = false;
-    // Added and changed parts share one description, which says "changed" if any part was.
-    let mut verb = "added";
+    let mut has_changed_part = false;
     for qualifier in qualifiers {
         match qualifier {
             Qualifier::Added { what } => push_unique(&mut altered_parts, what),
             Qualifier::Changed { what } => {
-                verb = "changed";
+                has_changed_part = true;
                 push_unique(&mut altered_parts, what);
             }
             Qualifier::WithoutContainer { container } => push_unique(&mut containers, container),
@@ -148,6 +149,8 @@ fn short_descriptions<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -
         }
     }
 
+    // Added and changed parts share one description, which says "changed" if any part was.
+    let verb = if has_changed_part { "changed" } else { "added" };
     let plural = if containers.len() > 1 { "s" } else { "" };
     let phrases = [
         is_repaired.then(|| "on a repaired copy".to_owned()),
@@ -171,6 +174,7 @@ fn push_unique<'q>(names: &mut Vec<&'q str>, name: &'q str) {
 
 /// Joins names as `a, b and c` or `a, b, c and 2 more`. `None` if there are none.
 fn join_names(names: &[&str]) -> Option<String> {
+    // A single further name is shown, in place of "and 1 more".
     if names.len() > MAX_NAMES + 1 {
         return Some(format!(
             "{} and {} more",

@@ -41,6 +41,7 @@ impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)?;
         match &self.place {
+            // A place with the column 0 is shown without a column.
             Some(place) => write!(f, " ({})", Place { column: 0, ..place.clone() }),
             None => Ok(()),
         }
@@ -97,7 +98,7 @@ pub struct Details {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) scaled_services: Vec<String>,
     /// The file that defines the Redis, if its deployment consists of several paths and is named
-    /// after another one.
+    /// after a path that does not contain this file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) defined_in: Option<String>,
     /// Whether an upgrade was not tried because the old manifests do not run.
@@ -187,8 +188,13 @@ impl Survival {
         let workers = &self.details.workers;
         let has_no_result =
             |result: &WorkerResult| matches!(result.listens, ListeningResult::NotTested { .. });
-        self.fate == Fate::NotTried
-            && (!self.details.only_workers || workers.iter().any(has_no_result))
+        if self.fate != Fate::NotTried {
+            return false;
+        }
+
+        // A scenario that tests only workers does not check the writes, so its fate is `NotTried`
+        // even if it ran.
+        !self.details.only_workers || workers.iter().any(has_no_result)
     }
 
     /// Returns the writes made during the event, if any of them is lost.
@@ -196,8 +202,10 @@ impl Survival {
         self.details.in_flight.as_ref().filter(|writes| writes.lost > 0)
     }
 
-    /// Whether writes made before the event are lost. For an event that runs only on request,
-    /// `lost` also counts the writes made during the event.
+    /// Whether writes made before the event are lost.
+    ///
+    /// Some events run only if the user names them. For those, `lost` also counts the writes made
+    /// during the event. If these are all that is lost, the earlier writes are kept.
     pub(crate) fn loses_earlier_writes(&self) -> bool {
         let lost_only_in_flight = self.event.is_opt_in()
             && self.lost_in_flight().is_some_and(|writes| writes.lost == self.lost);
@@ -207,18 +215,20 @@ impl Survival {
     /// Whether the result fails `--require`: earlier writes are gone, or more writes in flight than
     /// the settings of Redis allow.
     pub(crate) fn fails_requirement(&self) -> bool {
-        self.fate >= Fate::Loses
+        matches!(self.fate, Fate::Loses | Fate::NeverStarts)
             || self.lost_in_flight().is_some_and(|writes| writes.allowed_by.is_none())
     }
 
     /// Returns why the result does not prove that writes survive, although they did in this run.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
-        let kept_writes = self.fate <= Fate::Waits && !self.fails_requirement();
+        let kept_writes =
+            matches!(self.fate, Fate::Keeps | Fate::Waits) && !self.fails_requirement();
         if kept_writes { self.details.doubt } else { None }
     }
 
-    /// Whether the config file states that the Redis is a queue or a store, which needs its data at
-    /// this event.
+    /// Whether the config file states that the Redis is a queue or a store, which must keep its
+    /// data. That does not apply to a Redis for development, or at an event that changes the
+    /// manifests, such as an upgrade.
     pub(super) fn must_keep_data(&self) -> bool {
         let stated =
             self.details.purpose.as_ref().filter(|purpose| purpose.origin == UseOrigin::Stated);
@@ -305,6 +315,7 @@ impl Outcome<'_> {
         if finding.severity == Severity::Error {
             return true;
         }
+        // A warning that names no event is relevant only where writes were lost.
         if finding.events.is_empty() {
             return finding.severity > Severity::Warning || self.worst.fails_requirement();
         }
@@ -351,6 +362,9 @@ impl Verdict {
 
     /// Like [`Self::survivals`], but borrows the system and the result of each scenario from
     /// `records`. That must have one entry for each scenario, in the same order.
+    ///
+    /// The public library has a verdict type of its own, which it converts into a temporary
+    /// `Verdict`. With `records`, the result can outlive that temporary.
     pub(crate) fn survivals_in<'v>(
         &self,
         records: impl Iterator<Item = (&'v String, Option<&'v Survival>)>,
@@ -365,6 +379,7 @@ impl Verdict {
 
         let mut groups: Vec<Survivals<'v>> = Vec::new();
         let reported = self.findings();
+        // The results of workers come last, because they are added to those of their events.
         for (scenario, system, survival) in event_results.into_iter().chain(worker_results) {
             let mut finding_indices = Vec::new();
             for finding in self.findings_of(scenario) {
@@ -388,8 +403,8 @@ impl Verdict {
         let groups = self.survivals();
         let mut worst_fates = Vec::new();
         for &event in events {
-            // `None` unless another shard tries this event on some Redis.
-            let shard = self.shard.as_ref().filter(|shard| shard.leaves_out_any(event));
+            let shard = self.shard.as_ref();
+            let is_tried_by_other_shard = shard.is_some_and(|shard| shard.leaves_out_any(event));
 
             let mut fates = Vec::new();
             for group in &groups {
@@ -408,8 +423,9 @@ impl Verdict {
 
             match fates.into_iter().max_by_key(|(fate, _)| *fate) {
                 Some((fate, redis)) => worst_fates.push((event, fate, redis.to_owned())),
-                None if shard.is_none() => worst_fates.push((event, Fate::NotTried, String::new())),
-                None => {}
+                None if is_tried_by_other_shard => {}
+                // No Redis has a result, so there is no name to give.
+                None => worst_fates.push((event, Fate::NotTried, String::new())),
             }
         }
         worst_fates
@@ -428,11 +444,11 @@ fn find_or_add_group<'g, 'v>(
         group.system == system && group.redis == redis && group.container == container
     });
 
-    let index = existing.unwrap_or(groups.len());
-    if existing.is_none() {
+    let index = existing.unwrap_or_else(|| {
         let results = BTreeMap::new();
         groups.push(Survivals { system, redis, container, results, causes: Vec::new() });
-    }
+        groups.len() - 1
+    });
     &mut groups[index]
 }
 
@@ -466,7 +482,10 @@ impl OutcomeRank {
 
 impl<'v> Survivals<'v> {
     /// Adds the result of one scenario. An event may have several scenarios or repetitions, and the
-    /// worst one counts. That one gets the longest outage, and the failovers and findings of all.
+    /// worst one counts.
+    ///
+    /// That one gets the failovers and findings of all. It also gets the longest outage of all,
+    /// unless it measured no outage itself.
     fn add_result(
         &mut self,
         survival: &'v Survival,
@@ -483,7 +502,8 @@ impl<'v> Survivals<'v> {
         let mut failovers = survival.details.failovers.clone();
         let mut longest_outage = survival.down_ms;
         if let Some(previous) = previous {
-            // The result of workers only adds to that of the event.
+            // A scenario that tests only workers never replaces the result of the event. It adds
+            // its findings and its workers.
             if survival.details.only_workers {
                 previous.findings = finding_indices;
                 previous.details.add_workers(&survival.details.workers);
@@ -496,7 +516,9 @@ impl<'v> Survivals<'v> {
             let is_previous_worst = previous_rank >= OutcomeRank::new(survival, standing);
             if is_previous_worst {
                 previous.findings = finding_indices;
-                previous.down_ms = previous.down_ms.and(longest_outage);
+                if previous.down_ms.is_some() {
+                    previous.down_ms = longest_outage;
+                }
                 previous.details.failovers = failovers;
                 return;
             }
@@ -516,7 +538,7 @@ impl<'v> Survivals<'v> {
             reason: survival.reason.as_deref(),
             acknowledged: survival.acknowledged,
             lost: survival.lost,
-            down_ms: survival.down_ms.and(longest_outage),
+            down_ms: if survival.down_ms.is_some() { longest_outage } else { None },
             causes,
             pods: &survival.pods,
             details,

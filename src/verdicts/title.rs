@@ -28,7 +28,8 @@ const CAPITALIZABLE_WORDS: &str = "a acknowledged after all an another at both c
                        writes";
 
 impl Finding {
-    /// Whether a rule made the finding, as opposed to the failed step of a guarantee.
+    /// Whether a rule (a check of this program) made the finding, as opposed to the failed step of
+    /// a guarantee. The finding of a rule has a title and an id of words.
     pub(crate) fn is_from_rule(&self) -> bool {
         self.title.is_some() && self.has_id_of_words()
     }
@@ -45,8 +46,9 @@ impl Finding {
             return title;
         }
         if !self.has_id_of_words() {
-            let step = "";
-            return not_met_title(step, &self.subject, &self.id);
+            // The finding is that of a guarantee. Its subject is the promise, and it has no step.
+            let unknown_step = "";
+            return not_met_title(unknown_step, &self.subject, &self.id);
         }
         if self.id == "not-tested" {
             let title = format!("{} was not tested", self.subject);
@@ -56,6 +58,7 @@ impl Finding {
                 "A part of the deployment was not tested".into()
             };
         }
+
         match (self.severity, self.gap) {
             (Severity::Error, Some(GuaranteeGap::Blocked)) => {
                 "A fault keeps guarantees from being tested".into()
@@ -80,20 +83,23 @@ impl ScenarioResult {
         }
 
         let (step, _) = step_and_message(&self.outcome);
-        let (title, fallback) = match self.outcome {
-            Outcome::Failed { .. } => return not_met_title(step, &self.promise, &self.guarantee),
-            // A passed scenario needs a title only if it passed without a crashing container.
-            Outcome::Passed => return "A container does not start".into(),
-            Outcome::Broken { .. } => (
-                format!("No verdict on whether {}", without_keyword(step)),
-                "The test itself failed",
-            ),
-            Outcome::Skipped { .. } | Outcome::Unsupported { .. } => {
-                (format!("Not tested: {}", self.scenario), "A scenario was not tested")
+        match self.outcome {
+            Outcome::Failed { .. } => not_met_title(step, &self.promise, &self.guarantee),
+            // A passed scenario is reported only if the run had to take out a crashing container.
+            Outcome::Passed => "A container does not start".into(),
+            Outcome::Broken { .. } => {
+                let title = format!("No verdict on whether {}", without_keyword(step));
+                if is_title(&title) && !step.is_empty() {
+                    title
+                } else {
+                    "The test itself failed".into()
+                }
             }
-        };
-        let lacks_step = step.is_empty() && matches!(self.outcome, Outcome::Broken { .. });
-        if is_title(&title) && !lacks_step { title } else { fallback.into() }
+            Outcome::Skipped { .. } | Outcome::Unsupported { .. } => {
+                let title = format!("Not tested: {}", self.scenario);
+                if is_title(&title) { title } else { "A scenario was not tested".into() }
+            }
+        }
     }
 }
 
@@ -136,6 +142,8 @@ fn has_log(text: &str) -> bool {
     // Every second part is between quotes.
     let has_long_quote =
         text.split('"').skip(1).step_by(2).any(|quote| quote.chars().count() > MAX_QUOTE_CHARS);
+
+    // Redis writes `*** FATAL CONFIG FILE ERROR` into its log, for example.
     has_long_quote
         || text.contains("***")
         || text.contains(|letter: char| letter.is_control() || matches!(letter, '{' | '…'))
@@ -148,6 +156,7 @@ fn is_path(word: &str) -> bool {
     }
 
     let word = word.trim_matches(['"', '`', '(', ')', ',']).trim_end_matches('.');
+    // A line number may follow, as in `redis.yaml:12`.
     let name = word.split(':').next().unwrap_or_default();
     let is_file =
         name.rsplit_once('.').is_some_and(|(_, extension)| FILE_EXTENSIONS.contains(&extension));

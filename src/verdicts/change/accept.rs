@@ -25,6 +25,8 @@ impl Changes {
         let mut causes: Vec<&str> = Vec::new();
         for index in &change.findings {
             let finding = &self.findings[*index].finding;
+            // A warning that was only predicted from the manifests has not caused this result. An
+            // accepted finding still counts, because accepting it has made it a warning.
             let is_cause = finding.basis == Basis::Observed
                 || finding.severity > Severity::Warning
                 || finding.accepted.is_some();
@@ -37,8 +39,9 @@ impl Changes {
             // The result is that of a guarantee, whose id is the subject.
             (_, Some(Found::Standing(_))) => vec![&change.subject],
             (Turn::Gone, _) => vec![REDIS_REMOVED],
+            // A loss that is predicted from the files is accepted by its causes, further down.
             (Turn::Unknown, _) if !change.is_predicted_loss() => vec![NOT_TESTED],
-            // `what` describes the event, such as `pod deleted`.
+            // Without causes, the id is the name of the event: `pod deleted` becomes `pod-deleted`.
             _ if causes.is_empty() => vec![
                 Event::from_words(&change.what).map_or(change.what.as_str(), |event| event.name()),
             ],
@@ -60,9 +63,12 @@ impl Changes {
         }
 
         for change in &self.changes {
-            if !change.turn.fails(strict) && !change.turn.is_open() {
+            let blocks_the_change = change.turn.fails(strict) || change.turn.is_open();
+            if !blocks_the_change {
                 continue;
             }
+
+            // The manifests at `.` are the whole folder, so their entry needs no path.
             let path = if change.system == "." { None } else { Some(change.system.as_str()) };
             for id in self.ids_to_accept(change) {
                 let is_accepted_everywhere = has_untested_files && id == NOT_TESTED;
@@ -135,6 +141,7 @@ impl Changes {
 fn is_covered(entries: &BTreeSet<(&str, Option<&str>)>, id: &str, path: Option<&str>) -> bool {
     let Some(path) = path else { return false };
     for parent in Path::new(path).ancestors().skip(1) {
+        // The last ancestor is the empty path. It becomes `None`: the entry for all manifests.
         let parent = parent.to_str().filter(|parent| !parent.is_empty());
         if entries.contains(&(id, parent)) {
             return true;

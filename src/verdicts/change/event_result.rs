@@ -60,24 +60,26 @@ pub(super) struct ComparedEvent {
     /// For each worker, whether it listens to Redis again; `None` if it was not tested. A worker is
     /// an application of the manifests that ran during the event.
     pub(super) worker_listens: BTreeMap<String, Option<bool>>,
-    /// One of the findings says that something was not tested.
+    /// Whether one of the findings says that something was not tested.
     pub(super) has_untested_finding: bool,
     /// Why the writes may be lost in another run, although this run kept them. A race that the user
     /// has accepted is no such reason.
     pub(super) doubt: Option<Doubt>,
-    /// One of the findings is a race that can lose writes. A predicted race counts too.
+    /// Whether one of the findings is a race that can lose writes. A predicted race counts too.
     has_race: bool,
-    /// No write from before the event was kept.
+    /// Whether all writes from before the event were lost.
     lost_everything: bool,
-    /// Redis did not start at all, so no event was tried.
+    /// Whether Redis did not start at all, so that no event was tried.
     pub(super) never_started: bool,
-    /// The user has accepted every finding that the run proved.
+    /// Whether the user has accepted every finding that the run proved, and no error is left.
     pub(super) is_accepted: bool,
-    /// The user has declared the Redis a cache.
+    /// Whether the user has declared the Redis a cache.
     pub(super) is_declared_cache: bool,
-    /// The event needs several pods or a backup to restore, or runs only on request.
+    /// Whether not every Redis is tested with this event: it needs several pods or a backup to
+    /// restore, or runs only on request.
     pub(super) is_optional: bool,
-    /// The event is optional and could not be tried, although other events of this Redis were.
+    /// Whether the event is optional and does not fit this Redis, as a failover does not fit a
+    /// single pod. It could not be tried, although other events of this Redis were.
     pub(super) is_inapplicable: bool,
 }
 
@@ -103,8 +105,8 @@ impl ComparedEvent {
             && self.error_ids.is_empty()
     }
 
-    /// Whether the data of this Redis matters, and the kept writes are in doubt for a reason that
-    /// the base does not have.
+    /// Whether the writes may have been kept only by luck, for a reason that the base (`old`) does
+    /// not have. That does not matter for a declared cache.
     pub(super) fn has_new_doubt(&self, old: Option<&Self>) -> bool {
         // A base that did not start could not show a race, so it is assumed to have had one.
         let base_may_have_race = old
@@ -136,6 +138,7 @@ impl ComparedEvent {
         }
         turn = self.discount_luck(turn, old);
 
+        // The workers can only make the turn worse: `min` picks the worse of two turns.
         match self.turn_of_workers(old) {
             Some(workers_turn) if turn != Turn::Accepted => workers_turn.min(turn),
             _ => turn,
@@ -146,8 +149,9 @@ impl ComparedEvent {
     fn adjust_for_causes(&self, mut turn: Turn, old: &Self) -> Turn {
         let traits = self.event.traits();
 
-        // An isolated master goes on taking writes for seconds. So if only the change has a cause
-        // of loss at that event, the difference is not an accident of timing.
+        // A master that is cut off from the others goes on taking writes for seconds. So if the run
+        // shows a cause of loss at that event only in the change, that is not an accident of
+        // timing, and the change is worse even though the fates are equal.
         let has_new_cause =
             old.observed_warning_ids.is_empty() && !self.observed_warning_ids.is_empty();
         let loses_when_isolated =
@@ -156,13 +160,15 @@ impl ComparedEvent {
             turn = Turn::Worse;
         }
 
-        // The base was killed at its memory limit before it could evict keys. So a change that
-        // fixes this error is better, even though it now loses keys.
+        // Suppose that the base is OOM-killed when its memory fills, and the change makes Redis
+        // evict keys instead. The change then loses keys, but it has fixed the error, and so is
+        // better.
         let errors_are_fixed = self.error_ids.is_empty() && !old.error_ids.is_empty();
         if turn == Turn::Worse && traits.fills == Some(FilledResource::Memory) && errors_are_fixed {
             turn = Turn::Better;
         }
 
+        // Both versions lose writes, but `appendfsync no` puts more at risk than `everysec`.
         let syncs_less_often = self.has_observed_warning(rule_ids::APPENDFSYNC_NO)
             && old.has_observed_warning(rule_ids::APPENDFSYNC_EVERYSEC);
         if turn == Turn::AsBad && syncs_less_often {
@@ -183,6 +189,8 @@ impl ComparedEvent {
     fn discount_luck(&self, turn: Turn, old: Option<&Self>) -> Turn {
         let may_be_lucky = self.doubt == Some(Doubt::Race) && !self.is_declared_cache;
         match turn {
+            // The base lost a race. The change has a race too, and may merely have won it this
+            // time.
             Turn::Better if may_be_lucky && old.is_some_and(Self::has_observed_race) => Turn::AsBad,
             // Even an unlucky run could not be worse than a base that lost everything.
             Turn::Better if old.is_some_and(|old| old.lost_everything) => turn,
@@ -207,6 +215,7 @@ impl ComparedEvent {
             return Some(Turn::Worse);
         }
 
+        // Each of these may hide a worker that no longer listens.
         let has_newly_untested_worker =
             listened_before.iter().any(|name| self.worker_listens.get(*name) == Some(&None));
         let no_worker_is_tested_now =
@@ -257,6 +266,8 @@ impl ComparedEvent {
 
         if self.error_ids.is_empty() {
             // When a pod is force-deleted, the old Redis races to save before the new one starts.
+            // If that race is the only cause, the base may simply have been lucky, so the change
+            // does not count as worse.
             let is_race = self.event.traits().replacement == Some(PodReplacement::Forced)
                 && self.observed_warning_ids == [rule_ids::PODS_OVERLAP];
             return if turn == Turn::Worse && is_race { Turn::AsBad } else { turn };
@@ -271,12 +282,17 @@ impl ComparedEvent {
             if !base_could_hide_error {
                 return Turn::Worse;
             }
-            let base_is_unknown = before.and_then(Found::rank).is_none();
-            return if turn == Turn::Better && base_is_unknown { Turn::Unknown } else { turn };
+
+            // A result with an error may be better than a base that never starts. But it cannot be
+            // called better than a base that was not tried.
+            let base_was_not_tried = before.is_none_or(Found::is_unknown);
+            return if turn == Turn::Better && base_was_not_tried { Turn::Unknown } else { turn };
         }
 
-        // The base has the same errors. Whether Redis recovers from them at a limit, such as a full
-        // volume, is a matter of timing. Only opt-in events test such limits.
+        // From here on, the base has all the errors that the change has.
+        //
+        // Events that run only on request push Redis to a limit, such as a full volume. With the
+        // same error, timing decides whether it recovers, so a worse fate is no regression.
         if turn == Turn::Worse && self.event.is_opt_in() {
             return Turn::AsBad;
         }
@@ -313,9 +329,10 @@ fn summarize(
         finding_indices.iter().map(|&index| &all_findings[index].finding).collect();
     let proven_findings: Vec<&Finding> =
         findings.iter().copied().filter(|finding| finding.basis == Basis::Observed).collect();
-    let errors = ids_with_severity(&findings, Severity::Error);
+    let error_ids = ids_with_severity(&findings, Severity::Error);
     let all_proven_are_accepted = proven_findings.iter().all(|finding| finding.accepted.is_some());
-    let accepted = !proven_findings.is_empty() && all_proven_are_accepted && errors.is_empty();
+    let is_accepted =
+        !proven_findings.is_empty() && all_proven_are_accepted && error_ids.is_empty();
 
     let is_race_accepted =
         findings.iter().any(|finding| is_race(finding) && finding.accepted.is_some());
@@ -328,15 +345,16 @@ fn summarize(
     // result says nothing about the change, so it counts as not tried.
     let is_test_broken = result.standing == Standing::Broken;
     let stall_evidence = if is_test_broken { result.details.stalled.as_deref() } else { None };
-    let reason = result.reason.or(stall_evidence).map(str::to_owned);
-    let reason = reason.or(doubt.map(|doubt| doubt.to_string()));
+    let reason_from_run = result.reason.or(stall_evidence).map(str::to_owned);
+    let reason = reason_from_run.or(doubt.map(|doubt| doubt.to_string()));
     let causes = collect_causes(redis, result, &findings);
 
-    let optional = event.spec().needs.has_several_pods()
+    let is_optional = event.spec().needs.has_several_pods()
         || event.is_opt_in()
         || event.spec().needs == EventNeeds::Restore;
     let any_tried = redis.results.values().any(|other| other.fate != survival::Fate::NotTried);
-    // The standings after `NotProven` mean that the test was left out on purpose, broke or failed.
+    // Standings sort with the best first. Up to `NotProven`, an event was not tried because it
+    // cannot run here. The later ones mean that it was skipped on purpose, broke or failed.
     let cannot_run =
         result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven;
 
@@ -353,7 +371,7 @@ fn summarize(
         reasons: causes.iter().map(ToString::to_string).chain(reason).collect(),
         place: causes.into_iter().find_map(|cause| cause.place),
         finding_indices,
-        error_ids: errors,
+        error_ids,
         observed_warning_ids: ids_with_severity(&proven_findings, Severity::Warning),
         connection_works: connection_results(&result.details),
         worker_listens: workers
@@ -364,12 +382,12 @@ fn summarize(
         has_race: findings.iter().copied().any(is_race),
         lost_everything: result.lost > 0 && result.lost >= result.acknowledged,
         never_started: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
-        is_accepted: accepted,
+        is_accepted,
         is_declared_cache: purpose.is_some_and(|purpose| {
             purpose.kind == Use::Cache && purpose.origin == UseOrigin::Stated
         }),
-        is_optional: optional,
-        is_inapplicable: optional && any_tried && cannot_run,
+        is_optional,
+        is_inapplicable: is_optional && any_tried && cannot_run,
     }
 }
 
@@ -398,8 +416,12 @@ fn collect_causes(
 
     let mut causes = Vec::new();
     for finding in findings {
-        let replaces_reason = finding.severity > Severity::Warning && result.reason.is_none();
-        if replaces_reason || finding.severity == Severity::Error {
+        let is_cause = match finding.severity {
+            Severity::Error => true,
+            Severity::Untested => result.reason.is_none(),
+            Severity::Warning => false,
+        };
+        if is_cause {
             causes
                 .push(survival::Cause { text: finding.text.clone(), place: finding.place.clone() });
         }

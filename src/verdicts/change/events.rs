@@ -36,7 +36,8 @@ impl RedisNames {
     fn has_new_error(&self, new: &ComparedEvent, old_results: &[ComparedEvent]) -> bool {
         let mut known_errors: Vec<&String> = Vec::new();
         for old in old_results {
-            // An error of a Redis that is gone may have moved to one with a new name.
+            // If only the base has the old Redis and only the change has the new one, they may be
+            // the same under two names. The errors of the old one are then not new.
             let may_be_renamed =
                 !self.after.contains(&old.key.redis) && !self.before.contains(&new.key.redis);
             if old.key.redis == new.key.redis || may_be_renamed {
@@ -67,6 +68,8 @@ impl Changes {
         self.mark_old_findings(&finding_indices, before);
         self.note_compose(system, [before, after]);
 
+        // Each result of the change takes its counterpart out of this map. The results that remain
+        // are those that only the base has.
         let mut unmatched_old: BTreeMap<&EventKey, &ComparedEvent> = old_results
             .iter()
             .filter(|old| !old.is_inapplicable)
@@ -112,7 +115,8 @@ impl Changes {
         let mut findings: Vec<usize> =
             new.finding_indices.iter().map(|index| finding_indices[*index]).collect();
 
-        // A result that is bad but not worse would pass, although this Redis was never tested.
+        // If Redis starts in neither version, the result is bad but not worse, and would pass. But
+        // nothing has tested the change, so the result is unknown instead.
         if new.never_started && Turn::BAD_BUT_NOT_WORSE.contains(&turn) {
             let not_started_index = self.add_not_started_finding(system, &new, &findings);
             findings.push(not_started_index);
@@ -124,6 +128,10 @@ impl Changes {
     }
 
     /// Records an event that only the base has a result for.
+    ///
+    /// If the Redis is still there and the event merely no longer fits it, that is only a remark.
+    /// But a lost failover is worse, as when the change removes all replicas. In any other case the
+    /// result counts as gone.
     fn add_missing_event(&mut self, system: &str, old: &ComparedEvent, names: &RedisNames) {
         let EventKey { redis, event, .. } = &old.key;
         let no_longer_applies = old.is_optional && names.after.contains(redis);
@@ -173,6 +181,7 @@ impl Changes {
             let has_new_error = upgrade_has_new_error(new, &new_results, &base_findings);
             let turn = turn_of_upgrade(new, &old_results, has_new_error);
 
+            // If only the upgrade ran, the base has no results that show whether the client worked.
             let has_failing_client = new.connection_works.values().any(|works| !works);
             if turn == Turn::Same && old_results.is_empty() && has_failing_client {
                 self.note_untested(format!(
@@ -181,7 +190,9 @@ impl Changes {
                 ));
             }
 
-            // The base has no result for an upgrade, so choose one that agrees with the turn.
+            // An upgrade has only one result, but the report shows two. So make up one for the base
+            // that agrees with the turn: a worse upgrade is shown against a base that keeps its
+            // writes.
             let before = match turn {
                 Turn::Worse | Turn::Accepted => Found::Fate(Fate::Keeps),
                 _ => new.result,
@@ -257,7 +268,7 @@ fn turn_of_upgrade(
         Turn::Accepted
     } else if has_new_error || (base_keeps_writes && is_bad) {
         Turn::Worse
-    } else if new.result.rank().is_none() || new.has_untested_finding {
+    } else if new.result.is_unknown() || new.has_untested_finding {
         Turn::Unknown
     } else if is_bad || !new.error_ids.is_empty() {
         Turn::AsBad

@@ -31,7 +31,8 @@ pub(crate) struct GuaranteeRuns<'v> {
 struct ComparedScenario<'v> {
     turn: Turn,
     result: &'v ScenarioResult,
-    /// The scenario is the base's form of one that the change edits or removes.
+    /// Whether the change edits or removes the scenario, so that this is a run of its old wording
+    /// on the new manifests.
     is_replaced: bool,
 }
 
@@ -90,6 +91,8 @@ impl Changes {
         };
 
         let worst = runs.compare_scenarios(id).into_iter().min_by_key(ComparedScenario::sort_key);
+        // A guarantee that the change removes stays `Gone`, unless its old scenarios show that the
+        // new manifests also break it.
         if let Some(worst) = worst
             && (after.is_some() || worst.turn == Turn::Worse)
         {
@@ -120,8 +123,11 @@ impl Changes {
             change.after = Some(Found::Standing(result.outcome.standing()));
         }
 
-        let is_blocked = result.is_blocked()
+        // A scenario that passed only because a crashing container was left out counts as blocked
+        // by that crash.
+        let passed_by_bypass =
             || after.bypassed_crash().is_some_and(|(bypassing, _)| std::ptr::eq(bypassing, result));
+        let is_blocked = result.is_blocked() || passed_by_bypass();
         if is_blocked {
             let blocker =
                 Finding::blocking_fault(result.first_line_of_reason(), change.place.clone());
@@ -150,7 +156,7 @@ impl Changes {
 impl<'v> GuaranteeRuns<'v> {
     /// Compares each scenario of the guarantee with its counterpart in the base.
     fn compare_scenarios(&self, id: &str) -> Vec<ComparedScenario<'v>> {
-        let mut judged = Vec::new();
+        let mut compared = Vec::new();
 
         let mut unmatched_old: Vec<&ScenarioResult> = scenarios_of_guarantee(self.before, id);
         unmatched_old.retain(|old| counterpart(self.after, old).is_none());
@@ -159,27 +165,31 @@ impl<'v> GuaranteeRuns<'v> {
                 Some(old) => turn_of_scenario(old, result),
                 None => self.turn_of_new(result, &mut unmatched_old),
             };
-            judged.push(ComparedScenario { turn, result, is_replaced: false });
+            compared.push(ComparedScenario { turn, result, is_replaced: false });
         }
 
         for result in scenarios_of_guarantee(self.replaced, id) {
             if let Some(turn) = self.turn_of_replaced(result) {
-                judged.push(ComparedScenario { turn, result, is_replaced: true });
+                compared.push(ComparedScenario { turn, result, is_replaced: true });
             }
         }
 
+        // A scenario that passed only because a crashing container was left out counts as a
+        // failure.
         if let Some((result, _)) = self.after.bypassed_crash()
             && result.guarantee == id
         {
             let was_bad = self.before.bypassed_crash().is_some()
                 || guarantee_standing(self.before, id) == Some(Standing::Violated);
             let turn = if was_bad { Turn::AsBad } else { self.turn_of_new_failure(id) };
-            judged.push(ComparedScenario { turn, result, is_replaced: false });
+            compared.push(ComparedScenario { turn, result, is_replaced: false });
         }
-        judged
+        compared
     }
 
-    /// Judges a scenario that the change edits or removes. `None` if it does not count.
+    /// Judges a scenario that the change edits or removes, by the `result` of its old wording on
+    /// the new manifests. This shows whether the edit hides a regression. Returns `None` if it
+    /// hides none.
     fn turn_of_replaced(&self, result: &ScenarioResult) -> Option<Turn> {
         if result.outcome == Outcome::Passed {
             return None;
@@ -245,12 +255,13 @@ impl<'v> GuaranteeRuns<'v> {
             Outcome::Failed { .. } => self.turn_of_new_failure(id),
             Outcome::Skipped { .. } | Outcome::Broken { .. } => Turn::Unknown,
             _ if base_standing.is_none() => Turn::New,
+            // The change may have replaced a scenario that passed by one that cannot run here.
             Outcome::Unsupported { .. }
                 if unmatched_old.iter().any(|old| old.outcome == Outcome::Passed) =>
             {
                 Turn::Unknown
             }
-            // Standings sort with the best first.
+            // The guarantee as a whole has improved: standings sort with the best first.
             _ if guarantee_standing(self.after, id) < base_standing => Turn::Better,
             _ => Turn::Same,
         }
@@ -268,7 +279,8 @@ impl<'v> GuaranteeRuns<'v> {
 
 /// Compares the results of one scenario on both versions of the manifests.
 fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
-    // The base was blocked, so it could not show that the scenario proves nothing here.
+    // An unrelated fault stopped the scenario in the base. With that fault gone, it turns out that
+    // the scenario cannot run here at all. That is not due to the change.
     let base_hid_missing_proof = old.is_blocked() && new.outcome.standing() == Standing::NotProven;
     if fails_earlier(old, new) {
         Turn::Worse
@@ -282,7 +294,7 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
     }
 }
 
-/// Whether both scenarios fail at the same step, ignoring the numbers in the step's text.
+/// Whether both scenarios fail at the same step. Words with digits in the step's text are ignored.
 fn fails_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     match (&old.outcome, &new.outcome) {
         (Outcome::Failed { step: old, .. }, Outcome::Failed { step: new, .. }) => {
@@ -292,7 +304,7 @@ fn fails_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     }
 }
 
-/// Whether `new` fails at a step that `old` got past.
+/// Whether `new` fails at a step that `old` got past. `steps` lists only the steps that ran.
 fn fails_earlier(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     new.outcome.standing() == Standing::Violated && new.steps.len() < old.steps.len()
 }

@@ -56,7 +56,12 @@ impl Found {
         }
     }
 
-    /// Whether writes are lost or a guarantee is broken.
+    /// Whether the result is neither good nor bad, because the test did not run or broke.
+    fn is_unknown(self) -> bool {
+        self.rank().is_none()
+    }
+
+    /// Whether writes are lost, Redis never starts, or a guarantee is violated.
     pub(crate) fn is_bad(self) -> bool {
         self.rank().is_some_and(|rank| rank >= Self::RANK_OF_LOSS)
     }
@@ -111,17 +116,19 @@ impl Turn {
             return match after {
                 None => Self::Gone,
                 Some(after) if after.is_bad() => Self::NewAndBad,
-                Some(after) if after.rank().is_none() => Self::Unknown,
+                Some(after) if after.is_unknown() => Self::Unknown,
                 Some(_) => Self::New,
             };
         };
 
         match (before.rank(), after.rank()) {
-            // A guarantee that this machine cannot test says nothing about the change.
+            // This machine can test the guarantee in neither version. That is not due to the
+            // change, so it must not leave the change undecided.
             (None, None) if before == after && after == Found::Standing(Standing::NotProven) => {
                 Self::Same
             }
             (_, None) => Self::Unknown,
+            // The result of the base is unknown, and may have been just as bad.
             (None, Some(_)) if after.is_bad() => Self::Unknown,
             (None, Some(_)) => Self::Better,
             (Some(old_rank), Some(new_rank)) if new_rank > old_rank => Self::Worse,
@@ -133,6 +140,9 @@ impl Turn {
 }
 
 /// One event or guarantee, with its result in both versions.
+///
+/// This is one row of the comparison, and [`Changes`] is the whole. In these docs, "the change" is
+/// the new version of the manifests.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Change {
     /// The manifests or the system, as the user named them.
@@ -173,7 +183,8 @@ pub struct Changes {
     pub(crate) manifest_differences: Vec<String>,
     /// The Rules that the change adds, edits or removes.
     pub(crate) rule_edits: Vec<RuleEdit>,
-    /// Something was not tested, and only a remark or a warning says so.
+    /// Whether something was not tested that does not block the change. Only a remark or a warning
+    /// then says so.
     pub(crate) is_partial: bool,
     /// The compared events and guarantees, in the order of the run.
     pub changes: Vec<Change>,
@@ -249,8 +260,8 @@ impl Changes {
         self.findings.len() - 1
     }
 
-    /// Whether a fault that the guarantee is not about keeps it from being tried in the changed
-    /// manifests.
+    /// Whether an unrelated fault of the changed manifests, such as a crashing container, keeps
+    /// this guarantee from being tried.
     pub(crate) fn is_blocked(&self, change: &Change) -> bool {
         change
             .findings
